@@ -76,8 +76,7 @@ export class ExpiringWrites {
 
   transaction(command: TransactionRequest, settings: ProposeSettings): Promise<StoreResult> {
     const send = (left: NextRequestSettings) => this.#connection.propose(command, left())
-    // Skip the fallback for an invalid transaction: its `malformed` looks like an inactive feature.
-    if (!needsTimestamp(command) || problemOf(command) !== null) return send(() => settings)
+    if (!needsTimestamp(command)) return send(() => settings)
     const withLeases = async (left: NextRequestSettings) => {
       const leased = await this.#withLeases(command, left())
       const result = await this.#connection.propose(leased, left())
@@ -87,7 +86,9 @@ export class ExpiringWrites {
       for (const one of hadTtl) if (one.kind === 'put') this.#leases.release(one.leaseId)
       return result
     }
-    return this.#tryWithFallback(send, withLeases, settings)
+    // The `malformed` of an invalid transaction looks like that of an inactive feature.
+    const isValid = (): boolean => problemOf(command) === null
+    return this.#tryWithFallback(send, withLeases, settings, 'expiringKeys', isValid)
   }
 
   increment(command: IncrementRequest, settings: ProposeSettings): Promise<number> {
@@ -102,6 +103,7 @@ export class ExpiringWrites {
     fallback: (left: NextRequestSettings) => Promise<Result>,
     settings: ProposeSettings,
     feature: 'expiringKeys' | 'refunds' = 'expiringKeys',
+    isValid?: () => boolean,
   ): Promise<Result> {
     const { runtime, timeoutMs } = this.#connection
     const deadline = Deadline.start(settings, runtime, timeoutMs)
@@ -112,6 +114,7 @@ export class ExpiringWrites {
         return await attempt(left)
       } catch (error) {
         if (!(error instanceof StoreError && error.code === 'malformed')) deadline.rethrow(error)
+        if (isValid?.() === false) throw error
       }
       left = () => ({ ...settings, ...deadline.settings })
       this.#firstRefusedAtMs[feature] ??= runtime.now()

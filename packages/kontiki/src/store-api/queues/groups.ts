@@ -1,10 +1,11 @@
 /**
  * Combines the transactions that a worker's concurrent jobs begin together into one transaction,
  * which costs the members far less. If the store refuses it, each is sent again alone. So one job's
- * invalid changes affect no other job.
+ * invalid changes affect no other job. A group also requires that the queue is not paused, so only
+ * a claim that is sent alone needs that condition.
  */
 import type { Condition, Operation } from '../../store/index.ts'
-import { asTransaction, type TransactionResult, when } from './requests.ts'
+import { absent, asTransaction, type TransactionResult, when } from './requests.ts'
 import { noTimeout, sendWithRetry } from './sending.ts'
 import type { Worker } from './worker.ts'
 
@@ -15,7 +16,7 @@ const groupSizeMax = 24
 const pendingFlushesMax = 2
 
 interface QueuedTransaction {
-  /** Returns the operations. `isRepeated` is true if an earlier attempt may have been applied. */
+  /** Returns the operations. `isRepeated` is true after their group, which may be applied. */
   readonly operationsOf: (isRepeated: boolean) => Operation[]
   readonly resolve: (result: TransactionResult | Promise<TransactionResult>) => void
 }
@@ -61,8 +62,9 @@ export class TransactionGroups {
   async #sendTogether(parts: readonly QueuedTransaction[]): Promise<void> {
     this.#signal.throwIfAborted()
     const lists = parts.map(({ operationsOf }) => operationsOf(false))
-    const command = when(this.#conditions, lists.flat())
+    const command = when([...this.#conditions, absent(this.#worker.keys.paused)], lists.flat())
     const result = asTransaction(await this.#worker.send(command, noTimeout))
+    if (!result.succeeded) return this.#sendAlone(parts)
     const rest = [...result.results]
     for (const [at, { length }] of lists.entries()) {
       parts[at]?.resolve({ ...result, results: rest.splice(0, length) })

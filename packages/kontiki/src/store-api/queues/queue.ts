@@ -435,7 +435,7 @@ export class Queue<Input = unknown, Result = unknown, Value = unknown> {
   #adderOf(job: EncodedJob, { id, replace, session }: JobSettings<Value>, send: Send) {
     const { keys } = this.#access
     const record = keys.of('jobs', job.id)
-    const [conditions, changes] = [[...job.conditions], [put(record, job.stored), ...job.changes]]
+    const [conditions, changes] = [[...job.conditions], [...job.changes]]
     // A generated id is unique, and needs no check for duplicates.
     if (id !== undefined) {
       conditions.push(absent(record))
@@ -444,8 +444,9 @@ export class Queue<Input = unknown, Result = unknown, Value = unknown> {
       else conditions.push(absent(keys.of('done', id)))
     }
     const waiting = keys.waiting(job.place, job.id)
-    const sendWith = (first: Operation): Promise<TransactionResult> => {
-      return send(when(conditions, [first, ...changes], replace ? readsOfJob(keys, job.id) : []))
+    const sendWith = (entry: Operation): Promise<TransactionResult> => {
+      const operations = [put(record, job.stored), entry, ...changes]
+      return send(when(conditions, operations, replace ? readsOfJob(keys, job.id) : []))
     }
     return (): Promise<TransactionResult> => {
       // Without a session, a duplicate of the request could restore a claim that has ended.

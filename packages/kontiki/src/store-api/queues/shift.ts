@@ -119,12 +119,12 @@ export class Shift {
   /**
    * Adds a job and claims it in one transaction, if this worker can start it now; otherwise returns
    * null. A worker that runs other jobs takes only its share. `send` adds the job, with the given
-   * first operation in place of the put of its `waiting` key.
+   * operation in place of the put of its `waiting` key, which is the second one.
    */
   addAndClaim(
     { id, place, stored, conditions: given }: EncodedJob,
     waiting: Uint8Array,
-    send: (first: Operation) => Promise<TransactionResult>,
+    send: (entry: Operation) => Promise<TransactionResult>,
   ): Promise<TransactionResult> | null {
     const { connection, keys } = this.#worker
     if (this.#freeSlots === 0 || !this.#lease.isValid) return null
@@ -135,8 +135,8 @@ export class Shift {
     const running = keys.of('running', id)
     const sent = send(when(conditions, [put(running, value)], [put(waiting, noBytes)]))
     const claim = this.#openClaim({ id, key: '', revision: 0 }, value)
-    const answered = async ({ succeeded, results: [first], revision }: TransactionResult) => {
-      if (!(succeeded && first && asTransaction(first).succeeded)) return null
+    const answered = async ({ succeeded, results: [, entry], revision }: TransactionResult) => {
+      if (!(succeeded && entry && asTransaction(entry).succeeded)) return null
       // The caller of `add` gets the id before the handler starts, even if it must wait a turn.
       if (connection.runtime.pace) await nextTurn().then(nextTurn)
       else await connection.sleep(0, this.#endController.signal)
@@ -309,11 +309,10 @@ export class Shift {
     const { keys } = this.#worker
     const [waiting, running] = [latin1Encode(candidate.key), keys.of('running', candidate.id)]
     const read = get(keys.of('jobs', candidate.id))
-    return when(
-      [writtenAt(waiting, candidate.revision), absent(keys.paused)],
-      [remove(waiting), put(running, value), read],
-      isRepeated ? [when([hasValue(running, value)], [read])] : [],
-    )
+    const isWaiting = writtenAt(waiting, candidate.revision)
+    const claim = [remove(waiting), put(running, value), read]
+    if (!isRepeated) return when([isWaiting], claim)
+    return when([isWaiting, absent(keys.paused)], claim, [when([hasValue(running, value)], [read])])
   }
 
   async #runAttempt(claim: Claim, stored: Uint8Array, revision: number): Promise<PendingOutcome> {
