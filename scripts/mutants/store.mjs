@@ -584,8 +584,8 @@ export const mutantsOfPrograms = [
   {
     name: 'queue-claims-without-a-condition',
     file: storeApi('queues/shift'),
-    replace: 'writtenAt(waiting, candidate.revision), ',
-    by: '',
+    replace: 'writtenAt(waiting, candidate.revision)',
+    by: 'absent(keys.paused)',
     bug: 'two workers start the same job',
     tests: ['packages/testing/test/queue-faults.test.ts'],
   },

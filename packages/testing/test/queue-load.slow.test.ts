@@ -71,7 +71,7 @@ test('a worker runs more jobs than it keeps in memory, wherever they are added',
   expect(started.sort((a, b) => a - b)).toEqual(numbers(1500))
 })
 
-test('two workers look for the jobs of a crashed one, and one survivor finds all', async () => {
+test('three workers look for the jobs of a crashed one, and one survivor finds all', async () => {
   const { cluster, queue } = open()
   const stores = numbers(12).map((n) => cluster.connect(`worker${n}`))
   for (const store of stores) void store.queue('q').work(hang, { concurrency: 2, ttl: 2 })
@@ -79,9 +79,9 @@ test('two workers look for the jobs of a crashed one, and one survivor finds all
   await cluster.run(2000)
   const reads = vi.spyOn(StoreConnection.prototype, 'ask')
   stores.pop()?.crash()
-  await cluster.run(8000)
+  await cluster.run(70_000)
   const kinds = reads.mock.calls.map(([{ kind }]) => kind).filter((kind) => /page|trans/.test(kind))
-  expect(kinds).toEqual(['page', 'transaction', 'transaction', 'page'])
+  expect(kinds).toEqual(['page', 'transaction', 'transaction', 'page', 'page'])
   for (const store of stores.slice(1)) store.crash()
   await cluster.run(8000)
   expect(await queue.counts()).toEqual({ ...none, running: 2, waiting: 22 })

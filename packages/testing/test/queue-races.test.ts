@@ -164,6 +164,19 @@ test('a job is recovered although the next workers notice nothing', async () => 
   expect((await queue.get('a', { wait: 80 }))?.state).toBe('done')
 })
 
+test('a job is recovered although the next workers stop without having noticed', async () => {
+  const { cluster, ada, bob, eve, queue } = open()
+  void ada.queue('q').work(hang, { ttl: 2 })
+  await queue.add(1, { id: 'a' }).then(() => cluster.run(500))
+  const [lost] = await all(eve.entries({ prefix: '_kontiki/queues/q/v1/workers/' }))
+  for (const n of [1, 2, 3]) await eve.put(`${lost?.key}${n}`, '')
+  void bob.queue('q').work(() => {})
+  ada.crash()
+  await cluster.run(8000)
+  for (const n of [1, 2, 3]) await eve.put(`${lost?.key}${n}`, 'stopped')
+  expect((await queue.get('a', { wait: 80 }))?.state).toBe('done')
+})
+
 test('a clean stop causes no search for lost jobs', async () => {
   const { cluster, ada, bob } = open()
   for (const store of [ada, bob]) void store.queue('q').work(hang)
@@ -171,5 +184,5 @@ test('a clean stop causes no search for lost jobs', async () => {
   const asked = vi.spyOn(StoreConnection.prototype, 'ask')
   await ada.close()
   await cluster.run(2000)
-  expect(asked.mock.calls.filter(([{ kind }]) => kind === 'page')).toEqual([])
+  expect(asked.mock.calls.filter(([one]) => one.kind === 'page' && one.limit !== 1)).toEqual([])
 })

@@ -96,6 +96,22 @@ describe('a shutdown', () => {
     for await (const job of queue.jobs('waiting')) expect(job.attempt, job.id).toBe(0)
   })
 
+  test.each([
+    ['closes too', 1500, 2000],
+    ['keeps running', 0, 500],
+  ])('waits for the job of a worker that %s for %i ms', async (other, leastMs, mostMs) => {
+    const { cluster, ada, bob, queue } = open()
+    void bob.queue('q').work(() => cluster.run(2600))
+    await queue.add(null).then(() => cluster.run(500))
+    void ada.queue('q').work(hang)
+    await cluster.run(500)
+    const closedAt = cluster.nowMs
+    if (other === 'closes too') void bob.close()
+    await ada.close()
+    expect(cluster.nowMs - closedAt).toBeGreaterThan(leastMs)
+    expect(cluster.nowMs - closedAt).toBeLessThan(mostMs)
+  })
+
   test('aborts the handlers only after grace', async () => {
     const { cluster, ada, queue } = open()
     const stop = new AbortController()

@@ -11,7 +11,7 @@ import { StoreError } from '../connection/errors.ts'
 import { withRetry } from '../connection/retry.ts'
 import type { QueueAccess } from './jobs.ts'
 import { type Candidate, hashOf, Lane, pageSize } from './lane.ts'
-import { isDelayedLane, lanes, type Place } from './layout.ts'
+import { cleanStop, isDelayedLane, lanes, type Place } from './layout.ts'
 import { absent, readPage, writtenAt } from './requests.ts'
 
 /** The bounds of one delay unit. A worker waits some units before it claims another's job. */
@@ -23,11 +23,8 @@ const reorderingMaxMs = 1000
 /** The wall clock is read again after this time: it can be set, and the host can be suspended. */
 const sleepMsMax = 500
 
-/** The next worker recovers a lost worker's jobs at once. The others check after these times. */
-const recoveryMs = { standby: 1000, others: 60_000 }
-
-/** The last value of the key of a worker that leaves no claim behind, and needs no recovery. */
-export const cleanStop: Uint8Array = latin1Encode('"stopped"')
+/** When three successors of a lost worker look for its jobs, and when the others check. */
+const recoveryMs = { successors: [0, 1000, 30_000], others: 60_000 }
 
 /** A watch is assumed to have reported the jobs that were added this many microseconds ago. */
 const watchLagMax = 2_000_000
@@ -59,7 +56,6 @@ export class Backlog {
   #delaysByDistance: readonly number[] = []
   /** The moving average of the time that a claim takes. */
   #averageClaimMs = 10
-  #lateRecoveryAtMs = -Infinity
   #wakeTimer: { readonly atMs: number; readonly cancel: () => void } | null = null
 
   constructor(queue: QueueAccess, worker: string, signal: AbortSignal, listener: BacklogListener) {
@@ -229,24 +225,26 @@ export class Backlog {
     const isLost = createRevision === 0 && this.#workers.includes(name)
     const hasLeft = createRevision === 0 || bytesEqual(value, cleanStop)
     this.#setWorkers(hasLeft ? others : [...others, name])
-    if (isLost) this.#recoverAfter(name)
+    if (isLost) this.#recoverAfter(name).catch(this.#listener.failed)
     else if (name === this.#worker) {
       this.#keyRevision = modRevision
       this.#listener.cancelled(value)
     }
   }
 
-  /** The workers whose names follow the lost one go first. A recovery covers all lost workers. */
-  #recoverAfter(lost: string): void {
-    const [next, standby] = [...this.#workers.filter((one) => one > lost), ...this.#workers]
-    const { connection } = this.#queue
-    const recover = (): void => this.#listener.workerEnded(this.#workers)
-    const recoverIn = (ms: number) => connection.sleep(ms, this.#signal).then(recover, () => {})
-    if (next === this.#worker) recover()
-    else if (standby === this.#worker) void recoverIn(recoveryMs.standby)
-    else if (connection.runtime.now() >= this.#lateRecoveryAtMs) {
-      this.#lateRecoveryAtMs = connection.runtime.now() + recoveryMs.others
-      void recoverIn(recoveryMs.others)
+  /**
+   * The workers whose names follow the lost one recover its jobs. If one of them leaves soon,
+   * it may not have seen the loss, so its successors take over. A recovery covers all lost workers.
+   */
+  async #recoverAfter(lost: string): Promise<void> {
+    const { successors, others } = recoveryMs
+    for (;;) {
+      const ring = [...this.#workers.filter((one) => one > lost), ...this.#workers]
+      const chosen = ring.slice(0, successors.length)
+      const turn = chosen.indexOf(this.#worker)
+      if (turn !== 0) await this.#queue.connection.sleep(successors[turn] ?? others, this.#signal)
+      if (turn >= 0) return this.#listener.workerEnded(this.#workers)
+      if (chosen.every((one) => this.#workers.includes(one))) return
     }
   }
 

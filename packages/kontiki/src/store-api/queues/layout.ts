@@ -3,6 +3,7 @@
  * docs/internals/formats.md describes. All values are JSON or empty, because a program of an
  * earlier release does not hide them, and decodes them when it reads all keys.
  */
+import { latin1Encode } from '../../base/bytes.ts'
 import { bytesOf, textOf } from '../connection/connection.ts'
 import { queuesPrefix } from '../connection/internal-keys.ts'
 
@@ -98,6 +99,12 @@ export function isSameClaim(one: Uint8Array, other: Uint8Array): boolean {
 export function workerOfClaim(claim: Uint8Array): string {
   return /^"(\w+)\//.exec(textOf(claim))?.[1] ?? ''
 }
+
+/** The last value of the key of a worker that leaves no claim behind, and needs no recovery. */
+export const cleanStop: Uint8Array = latin1Encode('"stopped"')
+
+/** The value of the key of a worker whose store is closing, while it has outcomes to store. */
+export const finishing: Uint8Array = latin1Encode('"finishing"')
 
 /** The key prefixes of a queue. `jobs` has the record of each waiting or running job. */
 export type Folder = 'jobs' | 'running' | 'done' | 'failed' | 'waiting' | 'workers'

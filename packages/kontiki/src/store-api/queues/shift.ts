@@ -14,11 +14,20 @@ import { putOf } from '../connection/connection.ts'
 import { StoreError } from '../connection/errors.ts'
 import type { Lease } from '../connection/lease.ts'
 import { Attempt, blockedWorkerAdvice, type UnsuccessfulOutcome } from './attempt.ts'
-import { Backlog, cleanStop } from './backlog.ts'
+import { Backlog } from './backlog.ts'
+import { waitForClosingWorkers } from './closing.ts'
 import { type ClaimedJob, type Ending, JobEndings } from './endings.ts'
 import { TransactionGroups } from './groups.ts'
 import type { Candidate } from './lane.ts'
-import { decodeRecord, encodeClaim, isSameClaim, withMark, workerOfClaim } from './layout.ts'
+import {
+  cleanStop,
+  decodeRecord,
+  encodeClaim,
+  finishing,
+  isSameClaim,
+  withMark,
+  workerOfClaim,
+} from './layout.ts'
 import { recoverJobs } from './recovery.ts'
 import type { EncodedJob } from './replacing.ts'
 import {
@@ -81,6 +90,7 @@ export class Shift {
   /** The view of the waiting jobs; null before the shift starts, and once it stops claiming. */
   #backlog: Backlog | null = null
   #claimCount = 0
+  #unfinishedRecoveries = 0
   /** Handlers run in the async context of `work`, even if a call of `add` starts their slot. */
   readonly #asyncContext = new AsyncResource('kontiki.work')
 
@@ -108,12 +118,22 @@ export class Shift {
         this.#claimJobs(signal),
       )
     } finally {
+      const { closed, leaderContact, runtime } = this.#worker.connection
+      const untilMs = runtime.now() + handlerStopMs
+      if (closed.aborted && this.#storedClaims.size > 0) this.#announce(finishing)
       await this.#drain(stopped)
       forget()
       this.#endController.abort()
-      const notice = putOf(this.#workerKey, cleanStop, null)
-      if (this.#storedClaims.size === 0) this.#worker.connection.propose(notice).catch(() => {})
+      if (this.#storedClaims.size + this.#unfinishedRecoveries === 0) this.#announce(cleanStop)
+      // The majority does not need a client.
+      if (closed.aborted && leaderContact === null) {
+        await waitForClosingWorkers(this.#worker, this.#workerKey, untilMs).catch(() => {})
+      }
     }
+  }
+
+  #announce(state: Uint8Array): void {
+    this.#worker.connection.propose(putOf(this.#workerKey, state, null)).catch(() => {})
   }
 
   /**
@@ -165,7 +185,9 @@ export class Shift {
     const backlog = new Backlog(this.#worker, this.#workerName, ended, {
       changed: () => this.#fillSlots(),
       workerEnded: (living) => {
-        recoverJobs(this.#worker, living, (claim) => this.#hasEnded(claim), ended).catch(failed)
+        this.#unfinishedRecoveries += 1
+        const recovery = recoverJobs(this.#worker, living, (claim) => this.#hasEnded(claim), ended)
+        recovery.then(() => this.#unfinishedRecoveries--, failed)
       },
       cancelled: (value) => this.#cancel(value),
       failed,
