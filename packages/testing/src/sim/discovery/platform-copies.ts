@@ -67,7 +67,7 @@ export class CopiedDirectories implements Workload {
     server.crash('kill')
     server.disk.putBack(copy)
     server.isOutdated = true
-    server.isDamaged = true
+    server.recordDamage()
     world.tell(`the directory of ${server.id} is restored, with entries through ${lastIndex}`)
     platform.restart(server)
     yield* world.waitForRecovery('the restoration of a directory')

@@ -194,7 +194,11 @@ export class Platform implements Deployment {
     if (server?.isDamaged) {
       const { state, databaseDamagedUntil } = server
       // A member notices a damaged page of its database only when it reads that page.
-      if (databaseDamagedUntil === Infinity) return true
+      if (
+        databaseDamagedUntil === Infinity ||
+        this.#world.faults.has(server.name, 'damagedDatabase')
+      )
+        return true
       if (state === null || isRebuilding(state) || pendingRepairOf(server) !== null) return true
     }
     this.#damageTarget = null

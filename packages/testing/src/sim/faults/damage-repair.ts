@@ -135,7 +135,7 @@ export class SelfRepair implements Workload {
     else if (choice === 3) yield* this.#damageMajority()
     else if (server.isActive) {
       this.#world.tell(`the directory of ${server.id} is deleted while it runs`)
-      server.isDamaged = true
+      server.recordDamage()
       server.disk.wipe()
       yield* this.#world.waitForRecovery(`the deletion of the directory of ${server.id}`)
       // Restart it, so that the checkers compare its repaired disk with its acknowledgements.
@@ -146,7 +146,7 @@ export class SelfRepair implements Workload {
   }
 
   #damageFileOf(server: WorldServer, names: RegExp, how: FileDamage): string {
-    server.isDamaged = true
+    server.recordDamage()
     return damageFile(server.disk, names, how, this.#random) ?? 'no file is damaged'
   }
 
@@ -186,7 +186,8 @@ export class SelfRepair implements Workload {
     second.crash('kill')
     second.disk.putBack(copy)
     second.startsBy = server.startsBy
-    second.isOutdated = second.isDamaged = true
+    second.isOutdated = true
+    second.recordDamage()
     second.start()
     if (!isBeside) {
       world.marks.hit('older copy of a data directory put back')
@@ -197,7 +198,7 @@ export class SelfRepair implements Workload {
     second.crash('kill')
     // Restart the original: members that accepted the copy reject it until it has been repaired.
     server.crash('kill')
-    server.isDamaged = true
+    server.recordDamage()
     server.start()
     yield* world.wait(reconnectingMs)
   }
@@ -260,7 +261,7 @@ export class SelfRepair implements Workload {
   /** Damages the header of every segment, so that only a rebuild helps. */
   #damageAllSegments(server: WorldServer): void {
     this.#world.tell(`all segments of ${server.id} are damaged`)
-    server.isDamaged = true
+    server.recordDamage()
     for (const [name, file] of server.disk.files)
       if (/^segment.*log$/.test(name)) file.flipBit(0, 0)
   }

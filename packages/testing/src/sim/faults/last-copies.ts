@@ -68,7 +68,7 @@ export class LastIntactCopies implements Workload {
       world.tell(`the end of ${name} of ${damaged.id} is ${how}`)
       break
     }
-    damaged.isDamaged = true
+    damaged.recordDamage()
     for (const server of [lagging, damaged]) world.deployment.restart(server)
     yield* world.wait(1000)
     for (const server of others) world.deployment.restart(server)

@@ -1,5 +1,6 @@
 /** Injects the faults of ../faults/faults.ts into a simulation of whole servers. */
 import type { Milliseconds } from 'kontiki/internal/raft'
+import { SimConnections } from '../network/connections.ts'
 import type { Link, SimNetwork } from '../network/messages.ts'
 import { type CoreFault, Nemesis } from '../world/nemesis.ts'
 import type { FaultKind, HostRunKind } from '../world/options.ts'
@@ -48,6 +49,17 @@ export class HostNemesis extends Nemesis<WorldServer> {
       server.disturb(forMs)
       strikeServer(this, server, forMs)
     }
+  }
+}
+
+/** Records a broken connection as an outage of the host that opened it, until it notices. */
+export class RecordedConnections extends SimConnections {
+  declare readonly world: HostWorld
+
+  override breakLine(line: Parameters<SimConnections['breakLine']>[0]): void {
+    const { dialled } = line
+    this.world.faults.addOutage(dialled.process.host, 'resets', () => !dialled.isOver)
+    super.breakLine(line)
   }
 }
 

@@ -11,7 +11,8 @@ export function withCheckers(world: HostWorld, server: WorldServer, data: Member
   const { id } = server
   return withStorage(data, (storage) => {
     const recovered = storage.recover()
-    if (server.isDamaged) checkDamaged(world, server, recovered)
+    if (server.isDamaged || world.faults.mayHaveLostData(server.name))
+      checkDamaged(world, server, recovered)
     else server.checkers?.restarted(id, recovered)
     return new ObservedStorage(storage, recovered, {
       saving: (batches) => server.checkers?.saving(id, batches),

@@ -3,7 +3,12 @@ import type { Random } from 'kontiki/internal/base/random.js'
 import type { HostParts, HostPlan, ServerEvents } from 'kontiki/internal/host'
 import { ownClientOptions } from 'kontiki/internal/library'
 import type { Start } from 'kontiki/internal/member'
-import type { Milliseconds, RaftState, ServerId } from 'kontiki/internal/raft'
+import {
+  isRebuilding,
+  type Milliseconds,
+  type RaftState,
+  type ServerId,
+} from 'kontiki/internal/raft'
 import { memberMachine } from 'kontiki/internal/store-api'
 import type { Checkers } from '../checkers/index.ts'
 import type { CrashKind } from '../disk/disk.ts'
@@ -24,6 +29,7 @@ export class WorldServer extends SimHost implements FaultTarget {
   version = 1
   /** The incarnation of its data directory; 0 before the first start. */
   incarnation = 0
+  startedAt: Milliseconds = 0
   /** Whether the server stays down for good. */
   isRetired = false
   /** Whether its files were damaged since the disk was last emptied. */
@@ -41,6 +47,7 @@ export class WorldServer extends SimHost implements FaultTarget {
   /** The number of partitions that affect the server now. */
   cuts = 0
   #faultEffectUntil: Milliseconds = 0
+  #timesEmptied = 0
   /** The codes of the warnings of the current process. */
   readonly #warnings = new Set<string>()
   readonly #world: HostWorld
@@ -74,8 +81,52 @@ export class WorldServer extends SimHost implements FaultTarget {
     this.#faultEffectUntil = Math.max(this.#faultEffectUntil, this.#world.now + forMs + recoveryMs)
   }
 
+  /** Records that the server's files are damaged, until its disk is emptied. */
+  recordDamage(): void {
+    const before = this.#timesEmptied
+    this.isDamaged = true
+    this.#world.faults.addDamage(this.name, 'damage', () => this.#timesEmptied === before)
+  }
+
+  /** Records the outages that have begun. Many faults and workloads cause each of them. */
+  recordOutages(): void {
+    if (!this.isActive) this.#record('down', () => !this.#participates)
+    if (this.lagMs > 0) this.#record('lags', () => this.lagMs > 0)
+    if (this.#hasWrongAddress) this.#record('wrongAddress', () => this.#hasWrongAddress)
+    if (!this.#participates && this.#world.faults.mayHaveLostData(this.name))
+      this.#record('repair', () => !this.#participates)
+  }
+
+  #record(kind: string, lasts: () => boolean): void {
+    const { faults } = this.#world
+    if (!faults.has(this.name, kind, Infinity)) faults.addOutage(this.name, kind, lasts)
+  }
+
+  /** Whether the server runs, has joined its cluster, and waits for no search or repair. */
+  get #participates(): boolean {
+    const { state, running } = this
+    if (state === null || !this.isActive || !running?.host.member.participates) return false
+    return state.wasMember && !isRebuilding(state)
+  }
+
+  /** Whether the server has yet to learn the address of a running member, or its own. */
+  get #hasWrongAddress(): boolean {
+    for (const id of this.state?.configuration.addresses.keys() ?? []) {
+      const other = this.#world.server(id)
+      if (other?.isUp && other.address !== this.running?.host.member.addressOf(id)) return true
+    }
+    return false
+  }
+
+  override pause(): void {
+    super.pause()
+    this.recordOutages()
+  }
+
   override start(): void {
     this.disturb()
+    this.recordOutages()
+    this.startedAt = this.#world.now
     this.#warnings.clear()
     try {
       super.start()
@@ -94,6 +145,8 @@ export class WorldServer extends SimHost implements FaultTarget {
     this.crash('kill')
     this.disk.wipe()
     this.isDamaged = false
+    this.#timesEmptied += 1
+    this.#world.faults.observe()
     this.isOutdated = false
     this.#world.checkers?.emptied(this.id, this.incarnation)
     this.#world.tell(`the directory of ${this.id} is emptied`)
@@ -107,7 +160,8 @@ export class WorldServer extends SimHost implements FaultTarget {
     this.incarnation = data.incarnation
     // Return no digest while a database is damaged: its errors make this server's state differ.
     const digest = (): number | null => {
-      return this.databaseDamagedUntil === Infinity
+      return this.databaseDamagedUntil === Infinity ||
+        world.faults.has(this.name, 'damagedDatabase', Infinity)
         ? null
         : (this.running?.host.member.replica?.digest ?? null)
     }

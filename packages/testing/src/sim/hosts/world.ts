@@ -12,9 +12,10 @@ import {
   withPassword,
 } from 'kontiki/internal/client'
 import { type Milliseconds, makeConfiguration, type ServerId } from 'kontiki/internal/raft'
+import { isDamage } from 'kontiki/internal/state-machine'
 import { decodeDatagram } from 'kontiki/internal/wire'
 import { Checkers } from '../checkers/index.ts'
-import { SimConnections } from '../network/connections.ts'
+import type { SimConnections } from '../network/connections.ts'
 import { SimServerConnections } from '../network/server-connections.ts'
 import { ClusterProcess } from '../time/process.ts'
 import type { Marks } from '../trace/coverage.ts'
@@ -22,7 +23,7 @@ import type { Trace } from '../trace/trace.ts'
 import { CheckedSimulation, failureOf } from '../world/failure.ts'
 import type { FaultKind } from '../world/options.ts'
 import type { Director } from '../world/world.ts'
-import { blockedLinks, type Fault, HostNemesis } from './nemesis.ts'
+import { blockedLinks, type Fault, HostNemesis, RecordedConnections } from './nemesis.ts'
 import type { HostOptions } from './options.ts'
 import { WorldServer } from './server.ts'
 import type { Deployment, Script, Workload } from './workload.ts'
@@ -82,7 +83,7 @@ export class HostWorld extends CheckedSimulation {
     const { kind, size, servers, delayMeanMs, breakChance } = options
     const delayMs = (): number => -delayMeanMs * Math.log(1 - this.connections.random.float())
     const network = { delayMs, breakChance, halfOpenChance: 0.2, bufferBytesMax: 2 ** 24 }
-    this.connections = new SimConnections(network, random.fork('connections'), this)
+    this.connections = new RecordedConnections(network, random.fork('connections'), this)
     this.lines = new SimServerConnections(this.connections, (from, to, bytes) =>
       this.#checkSentMessage(from, to, bytes),
     )
@@ -191,7 +192,9 @@ export class HostWorld extends CheckedSimulation {
   /** Fails the run, unless an error of the disk or a workload explains why the server stopped. */
   stopped(id: ServerId, error: Error): void {
     const server = this.server(id) as WorldServer
-    const isExcused = this.workloads.some((workload) => workload.excuses?.(server, error))
+    const isExcused =
+      (isDamage(error) && this.faults.has(id, 'machineRepair', server.startedAt)) ||
+      this.workloads.some((workload) => workload.excuses?.(server, error))
     if (!isExcused && !String(error).includes(': simulated')) {
       this.failure ??= failureOf(error, this.now, id)
       return
@@ -205,6 +208,7 @@ export class HostWorld extends CheckedSimulation {
 
   override afterTurn(name: string): void {
     const server = this.server(name)
+    server?.recordOutages()
     if (this.checkers === null || this.failure !== null || server === undefined) return
     const snapshot = server.running?.parts.data.directory?.snapshots?.latest
     this.checkers.snapshotDurable(name, snapshot?.lastIndex ?? 0)

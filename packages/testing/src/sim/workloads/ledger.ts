@@ -103,7 +103,7 @@ export class Ledger implements Workload {
       },
       quarantining: () => {
         this.#requireOtherIntactCopy(server)
-        server.isDamaged = true
+        server.recordDamage()
       },
     })
     return { ...parts, plan: { ...parts.plan, machine }, data: { ...parts.data, machineFiles } }
@@ -111,7 +111,7 @@ export class Ledger implements Workload {
 
   /** Deletes a server's files. A running process still has them open. */
   loseFiles(server: WorldServer): void {
-    server.isDamaged = true
+    server.recordDamage()
     this.#foldersOf(server).lose()
   }
 
