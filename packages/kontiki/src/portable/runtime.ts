@@ -2,12 +2,15 @@
 import { Random } from '../base/random.ts'
 import type { CallClock } from '../calls/index.ts'
 import type { Clock } from '../ports/index.ts'
+import type { Replica } from '../replica/index.ts'
 
 /** What a member needs from its runtime. A simulation passes its own. */
 export interface Runtime extends CallClock {
   /** Calls `callback` in a later turn of the event loop, in the order of the calls. */
   soon(callback: () => void): void
   readonly random: Random
+  /** Lets a simulation observe the Raft server. */
+  readonly createReplica?: (...parts: ConstructorParameters<typeof Replica>) => Replica
 }
 
 // Capture the real timers now: a member would hang with fake timers that a test installs later.
