@@ -3,12 +3,13 @@
  * The worker asks for each frame with a frame of its own, so the holder's event loop stays free.
  */
 import { concatBytes } from '../base/bytes.ts'
+import { defineLimit } from '../base/limits.ts'
 import type { Connection, ConnectionHandlers } from '../ports/index.ts'
 import { type Runner, SectionReader, snapshotPause, writeSection } from '../state-machine/index.ts'
 import { encodeFrame } from './frames.ts'
 import { type HostLink, sendRequest } from './host-link.ts'
 
-const frameBytes = 64 * 1024
+const frameBytes = defineLimit('link.frameBytes', 64 * 1024, 64)
 
 /** The first byte of each frame shows whether more frames follow. */
 const [last, more] = [Uint8Array.of(0), Uint8Array.of(1)]
@@ -32,10 +33,10 @@ function* framesOf(machine: Runner | undefined): Generator<Uint8Array, void> {
   let bytes = 0
   try {
     for (const chunk of writeSection(machine.snapshot())) {
-      for (let at = 0; at === 0 || at < chunk.length; at += frameBytes) {
-        pieces.push(new Uint8Array(chunk.subarray(at, at + frameBytes)))
+      for (let at = 0; at === 0 || at < chunk.length; at += frameBytes()) {
+        pieces.push(new Uint8Array(chunk.subarray(at, at + frameBytes())))
         bytes += chunk.length - at
-        if (bytes < frameBytes && chunk !== snapshotPause) continue
+        if (bytes < frameBytes() && chunk !== snapshotPause) continue
         bytes = 0
         yield concatBytes([more, ...pieces.splice(0)])
       }

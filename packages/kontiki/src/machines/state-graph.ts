@@ -3,6 +3,7 @@
  * number. It preserves shared objects and cycles, and needs no recursion.
  * docs/internals/snapshots.md describes it.
  */
+import { defineLimit } from '../base/limits.ts'
 import { Pace, type Steps } from '../base/steps.ts'
 import { SnapshotError } from '../state-machine/index.ts'
 import {
@@ -27,7 +28,7 @@ import { isJsonPrimitive } from './state-tree.ts'
 type Token = null | boolean | number | string | readonly [type: string, detail?: string | number]
 
 /** Approximate size of a chunk. A string is never split. */
-const chunkLength = 64 * 1024
+const chunkLength = defineLimit('machines.chunkLength', 64 * 1024, 16)
 
 /**
  * Returns the state in format 2, one chunk in each step. Throws a TypeError with the path of a
@@ -77,7 +78,7 @@ class GraphWriter {
   #length = 0
 
   get isFull(): boolean {
-    return this.#length >= chunkLength
+    return this.#length >= chunkLength()
   }
 
   endChunk(): void {

@@ -64,7 +64,7 @@ export class LogReplay implements DiskHost {
   batchFrom(index: LogIndex, runner: object): (readonly [LogIndex, Uint8Array])[] {
     const { entries, machine } = this.#parts
     const from = index - (entries[0] as Entry).index
-    const next = entries.slice(from, from + batchCommandsMax)
+    const next = entries.slice(from, from + batchCommandsMax())
     return batchOf(next, runner, { machine, sessions: this.#sessions })
   }
 

@@ -90,12 +90,12 @@ export async function checkStorage(
   const { seed = 1, rounds = 5, messageBytesMax = messageBytesLimit } = settings
   checkCount('rounds', rounds)
   checkCount('messageBytesMax', messageBytesMax)
-  const recordBytes = Math.max(valueBytesMax, Math.min(messageBytesMax, messageBytesLimit))
+  const recordBytes = Math.max(valueBytesMax(), Math.min(messageBytesMax, messageBytesLimit))
   const random = new Random(seed)
   for (let round = 0; round < rounds; round++) {
     let failure = await runSteps(
       open,
-      randomSteps(random, round, round === 0 ? recordBytes : valueBytesMax),
+      randomSteps(random, round, round === 0 ? recordBytes : valueBytesMax()),
     )
     if (failure === null) continue
     for (let at = failure.steps.length - 2; at > 0; at--) {
@@ -141,7 +141,7 @@ function randomSteps(random: Random, round: number, recordBytes: number): Step[]
       indexes = indexes.filter((index) => index > at)
     }
   }
-  steps.push({ rule: 'set', key: 'snapshot-1-0', bytes: bytes(valueBytesMax) })
+  steps.push({ rule: 'set', key: 'snapshot-1-0', bytes: bytes(valueBytesMax()) })
   steps.push({ rule: 'append', index: next, bytes: bytes(recordBytes) })
   return [...steps, { rule: 'reopen' }]
 }

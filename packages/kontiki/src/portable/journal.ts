@@ -8,6 +8,7 @@
  */
 import { bytesEqual, concatBytes, noBytes } from '../base/bytes.ts'
 import { crc32 } from '../base/crc32.ts'
+import { defineLimit, type Limit } from '../base/limits.ts'
 import { plainText } from '../base/options.ts'
 import { isBytes } from '../base/realms.ts'
 import type { SaveBatch } from '../ports/index.ts'
@@ -26,7 +27,7 @@ import {
 import type { ReplicaStorage } from './interfaces.ts'
 
 /** The size of the parts of a snapshot, and the maximum size of a record with several entries. */
-export const valueBytesMax: number = 256 * 1024
+export const valueBytesMax: Limit = defineLimit('journal.valueBytesMax', 256 * 1024, 1000)
 
 /** Runs asynchronous tasks one after the other. After a failure, all further ones fail too. */
 class SerialQueue {
@@ -236,8 +237,8 @@ export class Journal {
     content: Uint8Array,
     isAbandoned: () => boolean,
   ): Promise<void> {
-    for (let part = 0; part * valueBytesMax < content.length && !isAbandoned(); part++) {
-      const bytes = content.slice(part * valueBytesMax, (part + 1) * valueBytesMax)
+    for (let part = 0; part * valueBytesMax() < content.length && !isAbandoned(); part++) {
+      const bytes = content.slice(part * valueBytesMax(), (part + 1) * valueBytesMax())
       await this.#callStorage('set', (storage) => storage.set(snapshotPartKey(slot, part), bytes))
     }
   }
@@ -335,7 +336,7 @@ function snapshotPartKey(slot: number, part: number): string {
 }
 
 function partCountOf(snapshot: Snapshot | null): number {
-  return Math.ceil((snapshot?.size ?? 0) / valueBytesMax)
+  return Math.ceil((snapshot?.size ?? 0) / valueBytesMax())
 }
 
 /** Copies bytes that the storage has returned, because the storage may reuse their memory. */
@@ -348,7 +349,7 @@ function copyOf(bytes: unknown): Uint8Array {
 function* groupIntoRecords(entries: readonly Entry[]): Generator<readonly Entry[]> {
   let [start, bytes] = [0, 0]
   for (const [at, { command }] of entries.entries()) {
-    if (at > start && bytes + command.length + 32 > valueBytesMax) {
+    if (at > start && bytes + command.length + 32 > valueBytesMax()) {
       yield entries.slice(start, at)
       start = at
       bytes = 0

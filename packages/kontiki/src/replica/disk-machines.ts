@@ -5,6 +5,7 @@
  * Only such a full snapshot can be sent to a follower or become a backup, so one is taken on
  * demand. It is soon replaced by a small one, because a server reads its snapshot at each start.
  */
+import { defineLimit, type Limit } from '../base/limits.ts'
 import type { SaveBatch, SnapshotStore, Storage } from '../ports/index.ts'
 import type { Entry, LogIndex, Milliseconds, RaftState, ServerId, Snapshot } from '../raft/index.ts'
 import {
@@ -37,7 +38,7 @@ const divergedFilesProblem = 'have entries that the leader lacks'
 /** The longest pause after a failed full snapshot, however far the election timeout has grown. */
 const failurePauseMsMax = 20_000
 
-export const batchCommandsMax = 256
+export const batchCommandsMax: Limit = defineLimit('onDisk.batchCommandsMax', 256, 2)
 
 /** A batch ends with the command that exceeds this size. */
 const batchBytesMax = 1024 * 1024
@@ -117,7 +118,7 @@ export class DiskMachines implements DiskHost {
   batchFrom(index: LogIndex, runner: object): (readonly [LogIndex, Uint8Array])[] {
     const { log, commitIndex, durableIndex } = this.#parts.state()
     // Apply only entries durable here, so that after a crash the files are not ahead of the log.
-    const last = Math.min(commitIndex, durableIndex, index + batchCommandsMax - 1)
+    const last = Math.min(commitIndex, durableIndex, index + batchCommandsMax() - 1)
     return last < index ? [] : batchOf(log.loaded(index, last + 1), runner, this.#parts)
   }
 

@@ -479,7 +479,8 @@ export class Replica {
   }
 
   #makeDigests(): Digests | null {
-    const { digestEveryEntries: everyEntries = defaultDigestEveryEntries, transport } = this.#parts
+    const { digestEveryEntries: everyEntries = defaultDigestEveryEntries(), transport } =
+      this.#parts
     if (everyEntries === null) return null
     return new Digests({
       state: this.state,
@@ -493,7 +494,7 @@ export class Replica {
   }
 
   #makeComparison(): StateComparison | null {
-    const { digestEveryEntries: everyEntries = defaultDigestEveryEntries } = this.#parts
+    const { digestEveryEntries: everyEntries = defaultDigestEveryEntries() } = this.#parts
     const { transport } = this.#parts
     const machine = this.#runner.compared
     if (everyEntries === null || machine === null) return null

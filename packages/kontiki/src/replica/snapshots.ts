@@ -5,6 +5,7 @@
  */
 import { assert } from '../base/assert.ts'
 import { noBytes } from '../base/bytes.ts'
+import { defineLimit } from '../base/limits.ts'
 import { checkNames, checkNumber, checkSwitch } from '../base/options.ts'
 import { isOutOfSpace } from '../base/space.ts'
 import { StepQueue, type Steps } from '../base/steps.ts'
@@ -379,10 +380,10 @@ const closingSnapshotBytesMax = 64 * 1024 * 1024
  * Bytes of a snapshot written in one turn of the event loop, during which no entries are applied.
  * With less, the log of a busy server would grow faster than the snapshot.
  */
-const bytesPerTurn = 512 * 1024
+const bytesPerTurn = defineLimit('snapshot.bytesPerTurn', 512 * 1024, 700)
 
 /** The buffer for one turn. All snapshots share it, because their writers copy it at once. */
-const turnBuffer = new Uint8Array(bytesPerTurn)
+const turnBuffer = new Uint8Array(bytesPerTurn())
 
 interface SnapshotInProgress {
   readonly writer: SnapshotWriter
@@ -622,14 +623,14 @@ export function logBytesAfter(size: number, options: SnapshotOptions): number {
  */
 function nextBytesToWrite(taking: SnapshotInProgress): Uint8Array | null {
   let bytes = 0
-  while (bytes < bytesPerTurn) {
+  while (bytes < bytesPerTurn()) {
     if (taking.rest.length === 0) {
       const next = taking.pieces.next()
       if (next.done === true) return bytes === 0 ? null : turnBuffer.subarray(0, bytes)
       if (next.value === snapshotPause) break
       taking.rest = next.value
     }
-    const part = taking.rest.subarray(0, bytesPerTurn - bytes)
+    const part = taking.rest.subarray(0, bytesPerTurn() - bytes)
     taking.rest = taking.rest.subarray(part.length)
     turnBuffer.set(part, bytes)
     bytes += part.length

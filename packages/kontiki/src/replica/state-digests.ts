@@ -8,6 +8,7 @@
  * the digest and its limits.
  */
 import { KontikiError } from '../base/errors.ts'
+import { defineLimit, type Limit } from '../base/limits.ts'
 import {
   type Configuration,
   hasQuorum,
@@ -28,7 +29,7 @@ const reportedIndexesMax = 64
 export const mixedOrigin = '*'
 
 /** The default number of entries between two digest comparisons: often enough, and cheap. */
-export const defaultDigestEveryEntries = 1024
+export const defaultDigestEveryEntries: Limit = defineLimit('digests.everyEntries', 1024, 16)
 
 /**
  * The interval of comparisons for state machines with versions. A new program that changes the

@@ -8,6 +8,7 @@ import { ByteReader } from '../base/byte-reader.ts'
 import { ByteWriter } from '../base/byte-writer.ts'
 import { concatBytes, noBytes } from '../base/bytes.ts'
 import { KontikiError } from '../base/errors.ts'
+import { defineLimit } from '../base/limits.ts'
 import { Slab } from '../base/slab.ts'
 import type { LogIndex, Milliseconds } from '../raft/index.ts'
 import type { Activation, Features } from './features.ts'
@@ -181,7 +182,7 @@ function readRules(reader: ByteReader): SessionRules | null {
 const formatVersion = 1
 
 /** Approximate size of a chunk. A session is never split. */
-const chunkBytes = 64 * 1024
+const chunkBytes = defineLimit('sessions.chunkBytes', 64 * 1024, 128)
 
 interface SessionsHeader {
   readonly timeMs: Milliseconds
@@ -218,12 +219,12 @@ function* writeSessions(
   const head = new ByteWriter().number(formatVersion).number(timeMs).number(digest)
   writeRules(head, rules)
   yield head.number(records.length).finish()
-  let writer = new ByteWriter(chunkBytes)
+  let writer = new ByteWriter(chunkBytes())
   for (const record of records) {
     writeRecord(writer, record)
-    if (writer.length < chunkBytes) continue
+    if (writer.length < chunkBytes()) continue
     yield writer.finish()
-    writer = new ByteWriter(chunkBytes)
+    writer = new ByteWriter(chunkBytes())
   }
   if (writer.length > 0) yield writer.finish()
 }

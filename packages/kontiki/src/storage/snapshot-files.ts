@@ -5,6 +5,7 @@
  */
 import { assert } from '../base/assert.ts'
 import type { Checksum } from '../base/crc32.ts'
+import { defineLimit, type Limit } from '../base/limits.ts'
 import {
   type Disk,
   type ReadableDisk,
@@ -259,7 +260,7 @@ function verifyFile(disk: ReadableDisk, name: string, options: SnapshotFilesOpti
  */
 
 /** The bytes of content in a block, which is always read as a whole. */
-export const blockBytes: number = 64 * 1024
+export const blockBytes: Limit = defineLimit('snapshot.blockBytes', 64 * 1024, 256)
 
 /** The size of the checksum after each block, in bytes. */
 export const blockChecksumBytes = 4
@@ -282,12 +283,12 @@ export function snapshotIndexes(names: readonly string[]): number[] {
 
 /** Returns the position in the file at which block `number` of the content begins. */
 export function blockPosition(configurationBytes: number, number: number): number {
-  return sectorBytes + configurationBytes + number * (blockBytes + blockChecksumBytes)
+  return sectorBytes + configurationBytes + number * (blockBytes() + blockChecksumBytes)
 }
 
 /** Returns the size of the file. */
 function fileSize(configurationBytes: number, size: number): number {
-  const blocks = Math.ceil(size / blockBytes)
+  const blocks = Math.ceil(size / blockBytes())
   return sectorBytes + configurationBytes + size + blocks * blockChecksumBytes
 }
 
@@ -300,7 +301,7 @@ export function encodeSnapshotHeader(
   const view = viewOf(bytes)
   bytes.set(magic)
   view.setUint32(8, formatVersion, true)
-  view.setUint32(12, blockBytes, true)
+  view.setUint32(12, blockBytes(), true)
   setUint64(view, 16, lastIndex)
   setUint64(view, 24, lastTerm)
   view.setUint32(32, Number.parseInt(logId.slice(0, 8), 16), true)
@@ -332,7 +333,7 @@ function readSnapshotHeader(
     throw damaged(0, 'the header is damaged')
   }
   requireFormat(path, name, view.getUint32(8, true))
-  if (view.getUint32(12, true) !== blockBytes) throw damaged(12, 'blocks of another size')
+  if (view.getUint32(12, true) !== blockBytes()) throw damaged(12, 'blocks of another size')
   const owner = hex32(view.getUint32(32, true)) + hex32(view.getUint32(36, true))
   if (owner !== logId) throw damaged(32, `the file belongs to another log, ${owner}`)
   const lastIndex = getUint64(view, 16)
@@ -353,5 +354,8 @@ function readSnapshotHeader(
 /** Returns the range of blocks, with an exclusive end, that hold `length` bytes at `offset`. */
 export function blocksOf(offset: number, length: number): { from: number; to: number } {
   assert(length > 0, 'at least one byte is requested')
-  return { from: Math.floor(offset / blockBytes), to: Math.ceil((offset + length) / blockBytes) }
+  return {
+    from: Math.floor(offset / blockBytes()),
+    to: Math.ceil((offset + length) / blockBytes()),
+  }
 }

@@ -4,6 +4,7 @@
  */
 import { assert } from '../base/assert.ts'
 import type { Checksum } from '../base/crc32.ts'
+import { defineLimit } from '../base/limits.ts'
 import type { ReadFile, SnapshotChunk, SnapshotReader } from '../ports/index.ts'
 import type { Snapshot } from '../raft/index.ts'
 import { corrupt, diskFailed, type StorageError } from './errors.ts'
@@ -48,8 +49,8 @@ export class SnapshotFileReader implements SnapshotReader {
     // The checksum of the preceding content is stored directly before the first block.
     const before = from === 0 ? 0 : blockChecksumBytes
     const position = this.#positionOf(from) - before
-    const last = Math.min(size, to * blockBytes)
-    const end = this.#positionOf(to - 1) + (last - (to - 1) * blockBytes) + blockChecksumBytes
+    const last = Math.min(size, to * blockBytes())
+    const end = this.#positionOf(to - 1) + (last - (to - 1) * blockBytes()) + blockChecksumBytes
     this.#file.read(position, end - position, (error, bytes) => {
       if (bytes === null) {
         done(diskFailed(this.#path, 'read', this.#name, position, error), null)
@@ -73,11 +74,11 @@ export class SnapshotFileReader implements SnapshotReader {
     let checksum = before
     let through = before
     let block = from
-    for (let at = 0; at < bytes.length; at += blockBytes + blockChecksumBytes) {
+    for (let at = 0; at < bytes.length; at += blockBytes() + blockChecksumBytes) {
       const content = this.#contentOf(bytes, at, block)
-      const start = Math.max(0, offset - block * blockBytes)
-      const stop = Math.min(content.length, offset + length - block * blockBytes)
-      data.set(content.subarray(start, stop), block * blockBytes + start - offset)
+      const start = Math.max(0, offset - block * blockBytes())
+      const stop = Math.min(content.length, offset + length - block * blockBytes())
+      data.set(content.subarray(start, stop), block * blockBytes() + start - offset)
       through = this.#checksum(content.subarray(0, stop), checksum)
       checksum = this.#checksum(content, checksum)
       if (viewOf(bytes).getUint32(at + content.length, true) !== checksum) {
@@ -96,7 +97,7 @@ export class SnapshotFileReader implements SnapshotReader {
 
   /** Throws if a block is damaged. All reads share one buffer, because new memory is slow. */
   check(): void {
-    const buffer = new Uint8Array(blocksPerRead * (blockBytes + blockChecksumBytes))
+    const buffer = new Uint8Array(blocksPerRead() * (blockBytes() + blockChecksumBytes))
     const read = (position: number, length: number) => this.#file.readNow(position, length, buffer)
     for (const _ of readBlocks(this.#path, this.#name, this.snapshot, this.#checksum, read)) {
       // Reading a block checks it.
@@ -108,7 +109,7 @@ export class SnapshotFileReader implements SnapshotReader {
   }
 
   #contentOf(bytes: Uint8Array, at: number, block: number): Uint8Array {
-    const length = Math.min(blockBytes, this.snapshot.size - block * blockBytes)
+    const length = Math.min(blockBytes(), this.snapshot.size - block * blockBytes())
     return bytes.subarray(at, at + length)
   }
 
@@ -118,7 +119,7 @@ export class SnapshotFileReader implements SnapshotReader {
 }
 
 /** The number of blocks in one read. Fewer, larger buffers are faster to allocate and decode. */
-const blocksPerRead = 8
+const blocksPerRead = defineLimit('snapshot.blocksPerRead', 8, 2)
 
 /**
  * Reads the whole content of a snapshot, a few blocks at a time, and checks each block. Throws if
@@ -132,9 +133,9 @@ export function* readBlocks(
   read: (position: number, length: number) => Uint8Array,
 ): Iterable<Uint8Array> {
   let sum = 0
-  for (let first = 0; first * blockBytes < size; first += blocksPerRead) {
-    const length = Math.min(blocksPerRead * blockBytes, size - first * blockBytes)
-    const blocks = Math.ceil(length / blockBytes)
+  for (let first = 0; first * blockBytes() < size; first += blocksPerRead()) {
+    const length = Math.min(blocksPerRead() * blockBytes(), size - first * blockBytes())
+    const blocks = Math.ceil(length / blockBytes())
     const position = blockPosition(configuration.length, first)
     let bytes: Uint8Array
     try {
@@ -143,14 +144,14 @@ export function* readBlocks(
       throw diskFailed(path, 'read', name, position, error)
     }
     for (let block = 0; block < blocks; block++) {
-      const start = block * (blockBytes + blockChecksumBytes)
-      const end = start + Math.min(blockBytes, length - block * blockBytes)
+      const start = block * (blockBytes() + blockChecksumBytes)
+      const end = start + Math.min(blockBytes(), length - block * blockBytes())
       sum = checksum(bytes.subarray(start, end), sum)
       if (viewOf(bytes).getUint32(end, true) !== sum) {
         throw blockError(path, name, position + start, first + block)
       }
       // Moves each block's content forward, over the checksums between the blocks.
-      bytes.copyWithin(block * blockBytes, start, end)
+      bytes.copyWithin(block * blockBytes(), start, end)
     }
     yield bytes.subarray(0, length)
   }

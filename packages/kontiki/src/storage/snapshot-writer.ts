@@ -5,6 +5,7 @@
  */
 import { assert } from '../base/assert.ts'
 import type { Checksum } from '../base/crc32.ts'
+import { defineLimit } from '../base/limits.ts'
 import type { SnapshotWriter, TemporaryFile } from '../ports/index.ts'
 import { type Snapshot, type SnapshotPoint, snapshot } from '../raft/index.ts'
 import { diskFailed, isFull } from './errors.ts'
@@ -25,7 +26,7 @@ type Done = (error: Error | null) => void
  * The bytes that are written between two syncs. A large snapshot that is written at once would keep
  * the disk busy, and clients would wait for the log.
  */
-const syncBytes = 4 * 1024 * 1024
+const syncBytes = defineLimit('snapshot.syncBytes', 4 * 1024 * 1024, 1024)
 
 /** What the writer needs from the `SnapshotFiles` that it belongs to. */
 export interface SnapshotWriterOwner {
@@ -52,7 +53,7 @@ export class SnapshotFileWriter implements SnapshotWriter {
   size = 0
   checksum = 0
   /** The block that is being filled, with room for its checksum. */
-  #block: Uint8Array = new Uint8Array(blockBytes + blockChecksumBytes)
+  #block: Uint8Array = new Uint8Array(blockBytes() + blockChecksumBytes)
   /** Block buffers that can be reused, so that writing a large snapshot needs little memory. */
   readonly #spareBlocks: Uint8Array[] = []
   #bytesInBlock = 0
@@ -93,13 +94,13 @@ export class SnapshotFileWriter implements SnapshotWriter {
     const position = this.#position
     let at = 0
     while (at < bytes.length) {
-      const part = bytes.subarray(at, at + blockBytes - this.#bytesInBlock)
+      const part = bytes.subarray(at, at + blockBytes() - this.#bytesInBlock)
       this.#block.set(part, this.#bytesInBlock)
       this.#bytesInBlock += part.length
       at += part.length
       this.size += part.length
       this.checksum = this.#owner.checksum(part, this.checksum)
-      if (this.#bytesInBlock === blockBytes) pieces.push(this.#sealBlock())
+      if (this.#bytesInBlock === blockBytes()) pieces.push(this.#sealBlock())
     }
     const written: Done = (error) => {
       this.#spareBlocks.push(...pieces)
@@ -187,7 +188,7 @@ export class SnapshotFileWriter implements SnapshotWriter {
   }
 
   #syncIfDue(error: Error | null, done: Done): void {
-    const isDue = this.#position >= this.#syncedTo + syncBytes
+    const isDue = this.#position >= this.#syncedTo + syncBytes()
     if (error !== null || !isDue || this.#stage === 'abandoned') {
       this.#finishCall(error, done)
       return
@@ -220,7 +221,7 @@ export class SnapshotFileWriter implements SnapshotWriter {
   #sealBlock(): Uint8Array {
     const whole = this.#block.subarray(0, this.#bytesInBlock + blockChecksumBytes)
     viewOf(whole).setUint32(this.#bytesInBlock, this.checksum, true)
-    this.#block = this.#spareBlocks.pop() ?? new Uint8Array(blockBytes + blockChecksumBytes)
+    this.#block = this.#spareBlocks.pop() ?? new Uint8Array(blockBytes() + blockChecksumBytes)
     this.#bytesInBlock = 0
     this.#blockCount += 1
     return whole

@@ -1,5 +1,6 @@
 /** The connection of a store whose server is in this process. */
 
+import { defineLimit } from '../base/limits.ts'
 import { plainText } from '../base/options.ts'
 import type { Host } from '../host/index.ts'
 import type { ByteClient, KontikiServer } from '../library/index.ts'
@@ -42,7 +43,7 @@ export interface UpkeepLimits {
 const largeResultTimeoutMs = 5000
 
 /** A watch yields to the event loop after this many changes. */
-const changesPerTurn = 1000
+const changesPerTurn = defineLimit('watch.changesPerTurn', 1000, 2)
 
 /** The connection to a server in this process. Its own requests pass all permission checks. */
 export class LocalConnection<Server extends MemberServer = ByteServer> extends StoreConnection {
@@ -161,7 +162,7 @@ export class LocalConnection<Server extends MemberServer = ByteServer> extends S
             // A view of the value would keep a large part of the store's memory from being freed.
             yield itemOf({ ...entry, value: entry.value.slice() })
             // Yield to the event loop, which a consumer without other awaits would block.
-            if (++yielded % changesPerTurn === 0) await this.#nextTurn()
+            if (++yielded % changesPerTurn() === 0) await this.#nextTurn()
           }
         }
       }

@@ -125,7 +125,7 @@ export class ChangesQuery {
       if (records.modRevision(address) !== revision) {
         revision = records.modRevision(address)
         skip = 0
-        if (examined >= examinedChangesMax) return this.#result(changes, { revision, skip })
+        if (examined >= examinedChangesMax()) return this.#result(changes, { revision, skip })
       }
       const key = records.key(address)
       if (contains(keys, key)) {

@@ -3,6 +3,7 @@
  * one. docs/decisions/0036-keys-expire-by-the-timestamps-in-the-log.md explains the design.
  */
 import { latin1Decode, latin1Encode } from '../base/bytes.ts'
+import { defineLimit } from '../base/limits.ts'
 import type { Milliseconds } from '../raft/index.ts'
 import { contains, type KeyRange } from './requests.ts'
 
@@ -16,13 +17,13 @@ export const expiryBytes = 160
 const expiriesMax = 8_000_000
 
 /** `hasOverdue` examines at most this many keys for a range. */
-const examinedKeysMax = 1024
+const examinedKeysMax = defineLimit('expiries.examinedKeysMax', 1024, 1)
 
 /**
  * Removed keys are deleted from the Map in batches of this size. V8 keeps deleted entries in their
  * buckets until a rehash, so a key that is deleted and set repeatedly would get ever slower.
  */
-const removedKeyBytesMax = 512 * 1024
+const removedKeyBytesMax = defineLimit('expiries.removedKeyBytesMax', 512 * 1024, 400)
 
 /** The expiry time of one key. */
 export interface Expiry {
@@ -136,7 +137,7 @@ export class Expiries {
     for (const position of positions) {
       const node = this.#heap[position]
       if (node === undefined || node.dateMs > dateMs) continue
-      if (++examined > examinedKeysMax || contains(keys, latin1Encode(node.key))) return true
+      if (++examined > examinedKeysMax() || contains(keys, latin1Encode(node.key))) return true
       positions.push(2 * position + 1, 2 * position + 2)
     }
     return false
@@ -168,7 +169,7 @@ export class Expiries {
     this.#byKey.set(key, null)
     this.#removedKeys.push(key)
     this.#removedBytes += expiryBytes + key.length
-    if (this.#removedBytes < removedKeyBytesMax) return
+    if (this.#removedBytes < removedKeyBytesMax()) return
     this.#removedBytes = 0
     for (const one of this.#removedKeys.splice(0)) {
       if (this.#byKey.get(one) === null) this.#byKey.delete(one)

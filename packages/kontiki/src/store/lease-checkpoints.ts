@@ -6,6 +6,7 @@
  * removed the checkpoint. A delayed command could bring it back, so each command has a round
  * number: the first command of a round to be applied ends the round, and the others have no effect.
  */
+import { defineLimit } from '../base/limits.ts'
 import type { Milliseconds, Term } from '../raft/index.ts'
 import type { LeaseClock } from './lease-clock.ts'
 import type { Lease, Leases } from './leases.ts'
@@ -14,7 +15,7 @@ import type { CheckpointCommand } from './requests.ts'
 export const checkpointsFeature = 'leaseCheckpoints'
 
 /** The interval of the scans of all leases, and the minimum time used before a checkpoint. */
-const sweepIntervalMs: Milliseconds = 60_000
+const sweepIntervalMs = defineLimit('leases.sweepIntervalMs', 60_000, 500)
 
 /**
  * A lease gets a checkpoint only after this fraction of its TTL is used. `store.lease` retries a
@@ -23,7 +24,7 @@ const sweepIntervalMs: Milliseconds = 60_000
 const elapsedTtlShareMin = 0.1
 
 /** The most leases that are examined for one command. */
-const examinedLeasesMax = 4096
+const examinedLeasesMax = defineLimit('leases.examinedLeasesMax', 4096, 2)
 
 /** How long the leader waits for a checkpoint command to be applied before it sends another. */
 const roundTimeoutMs: Milliseconds = 1000
@@ -79,9 +80,9 @@ export class LeaseCheckpoints {
     const checkpoints: [bigint, number][] = []
     for (const leaseId of this.#awaitingRemoval) {
       this.#awaitingRemoval.delete(leaseId)
-      if (checkpoints.push([leaseId, 0]) === examinedLeasesMax) break
+      if (checkpoints.push([leaseId, 0]) === examinedLeasesMax()) break
     }
-    for (let left = examinedLeasesMax; left > 0 && this.#sweep !== null; left--) {
+    for (let left = examinedLeasesMax(); left > 0 && this.#sweep !== null; left--) {
       const next = this.#sweep.next()
       if (next.done === true) this.#sweep = null
       else this.#examineLease(next.value, checkpoints)
@@ -105,7 +106,7 @@ export class LeaseCheckpoints {
     // Scan only after applying a command of this leader's term, so that no older one is pending.
     if (term !== this.#clock.term || !this.#isSweepDue(leases)) return
     this.#sweep = leases.values()
-    this.#nextSweepMs = this.#clock.timeMs + sweepIntervalMs
+    this.#nextSweepMs = this.#clock.timeMs + sweepIntervalMs()
   }
 
   #isSweepDue(leases: Leases): boolean {
@@ -117,7 +118,7 @@ export class LeaseCheckpoints {
     if (checkpointSeconds > 0) this.#clock.shorten(lease, checkpointSeconds)
     const seconds = Math.max(1, Math.ceil((this.#clock.remainingMs(lease) ?? 0) / 1000))
     const isWorthIt =
-      ttlSeconds - seconds >= Math.max(sweepIntervalMs / 1000, elapsedTtlShareMin * ttlSeconds)
+      ttlSeconds - seconds >= Math.max(sweepIntervalMs() / 1000, elapsedTtlShareMin * ttlSeconds)
     if (!isWorthIt || seconds === checkpointSeconds) return
     checkpoints.push([leaseId, seconds])
     this.#proposedLeaseIds.add(leaseId)

@@ -7,6 +7,7 @@
  * process was paused, it could not receive renewals. Therefore a long pause counts as half a
  * second.
  */
+import { defineLimit } from '../base/limits.ts'
 import type { Milliseconds, Term } from '../raft/index.ts'
 
 /** The most time that one `tick` subtracts from the leases, however long ago the last one was. */
@@ -16,7 +17,7 @@ const tickElapsedMaxMs: Milliseconds = 500
 const slotMs: Milliseconds = 100
 
 /** The most timers that one call of `tick` starts, and the most that it examines. */
-const timersPerTickMax = 16_384
+const timersPerTickMax = defineLimit('leases.timersPerTickMax', 16_384, 2)
 
 /** After this time `tick` returns a lease again, in case the first command was lost. */
 const expiryRetryMs: Milliseconds = 5000
@@ -130,13 +131,17 @@ export class LeaseClock {
     const elapsedMs = now - (this.#lastTickMs ?? now)
     this.#lastTickMs = now
     this.#timeMs += Math.min(Math.max(elapsedMs, 0), tickElapsedMaxMs)
-    for (let started = 0; started < timersPerTickMax && this.#unstartedTimers !== null; started++) {
+    for (
+      let started = 0;
+      started < timersPerTickMax() && this.#unstartedTimers !== null;
+      started++
+    ) {
       const next = this.#unstartedTimers.next()
       if (next.done === true) this.#unstartedTimers = null
       else this.#ensureStarted(next.value)
     }
     const expired: bigint[] = []
-    for (let examined = 0; examined < timersPerTickMax && expired.length < wanted; examined++) {
+    for (let examined = 0; examined < timersPerTickMax() && expired.length < wanted; examined++) {
       const timer = this.#takeDueTimer()
       if (timer === null) break
       const isOver = timer.deadlineMs <= this.#timeMs

@@ -5,6 +5,7 @@
 import { unreachable } from '../base/assert.ts'
 import { ByteReader } from '../base/byte-reader.ts'
 import { ByteWriter } from '../base/byte-writer.ts'
+import { defineLimit } from '../base/limits.ts'
 import { Slab } from '../base/slab.ts'
 import { type Pace, type Steps, workOfBytes } from '../base/steps.ts'
 import {
@@ -78,11 +79,11 @@ export function* encodeInSteps(result: ListedResult, pace: Pace): Steps<Uint8Arr
 }
 
 /** Results with at most this many keys or operations are encoded in one step. */
-const singleStepItemsMax = 128
+const singleStepItemsMax = defineLimit('store.singleStepItemsMax', 128, 1)
 
 /** Whether a result is large enough to need {@link encodeInSteps}. */
 export function hasManyItems(result: ListedResult): boolean {
-  return countItems(result) > singleStepItemsMax
+  return countItems(result) > singleStepItemsMax()
 }
 
 function countItems(result: ListedResult): number {

@@ -5,6 +5,7 @@
 import { ByteReader } from '../base/byte-reader.ts'
 import { ByteWriter } from '../base/byte-writer.ts'
 import { latin1Decode, latin1Encode } from '../base/bytes.ts'
+import { defineLimit } from '../base/limits.ts'
 import { finish, Pace, type Steps } from '../base/steps.ts'
 import {
   type Features,
@@ -36,7 +37,7 @@ import { firstRevision, type KeyValue } from './requests.ts'
 const snapshotVersion = 2
 
 /** Approximate size of a chunk. An entry is never split. */
-const chunkBytes = 64 * 1024
+const chunkBytes = defineLimit('store.chunkBytes', 64 * 1024, 256)
 
 /** What a snapshot contains in addition to the records. */
 export interface SnapshotHeader {
@@ -110,11 +111,11 @@ function* chunksOf<Item>(
 ): Generator<Uint8Array> {
   let writer: ByteWriter | null = null
   for (const item of items) {
-    if (writer !== null && writer.length + sizeOf(item) > chunkBytes) {
+    if (writer !== null && writer.length + sizeOf(item) > chunkBytes()) {
       yield writer.finish()
       writer = null
     }
-    writer ??= new ByteWriter(chunkBytes)
+    writer ??= new ByteWriter(chunkBytes())
     write(writer, item)
   }
   if (writer !== null) yield writer.finish()

@@ -10,6 +10,7 @@
  * made, and then they are published at once. A query reads the revision at which it began.
  */
 import { concatBytes, latin1Decode, noBytes } from '../base/bytes.ts'
+import { defineLimit } from '../base/limits.ts'
 import { finish, Pace, type Steps, workOfBytes } from '../base/steps.ts'
 import type { LogIndex, Milliseconds, Term } from '../raft/index.ts'
 import {
@@ -110,7 +111,7 @@ const bytesPerLease = 512
 const snapshotEntryBytes = 12
 
 /** The most expired keys that one revision deletes. etcd's API sends a revision as one message. */
-const expiredPerRevisionMax = 1000
+const expiredPerRevisionMax = defineLimit('expiries.perRevisionMax', 1000, 1)
 
 const defaultSizes: StoreSizes = { blockUnits: blockUnitsMax, leafKeys: leafKeysMax }
 
@@ -704,7 +705,7 @@ export class StoreMachine implements ByteMachine {
   *#expireOverdueKeys(dateMs: Milliseconds, pace: Pace): Steps<void> {
     this.#statsBeforeCommand = this.describe()
     this.#expiries.beginPending()
-    for (let left = expiredPerRevisionMax; left > 0; left--) {
+    for (let left = expiredPerRevisionMax(); left > 0; left--) {
       const key = this.#expiries.takeOverdue(dateMs)
       if (key === null) break
       this.#append(this.#deletionOf(key), this.#keySpace.latest(key))

@@ -3,6 +3,7 @@
  * retention time of the history bounds the memory, and lets a watch resume after an interruption
  * that is shorter than that time.
  */
+import { defineLimit } from '../base/limits.ts'
 import type { Steps } from '../base/steps.ts'
 import type { Milliseconds } from '../raft/index.ts'
 import { QuotaWarnings } from './quota-warnings.ts'
@@ -16,11 +17,11 @@ const compactionsPerRetention = 10
 const tickMs: Milliseconds = 250
 
 /** The maximum number of pending lease revocations, so that clients' commands fit in between. */
-const revocationsMax = 512
+const revocationsMax = defineLimit('leases.revocationsMax', 512, 2)
 
 /** Memory is freed after a compaction in slices of at most this time, and this many steps. */
 const reclaimSliceMs: Milliseconds = 4
-const reclaimStepsMax = 256
+const reclaimStepsMax = defineLimit('store.reclaimStepsMax', 256, 2)
 
 /** What the upkeep needs from the process of its server. */
 interface UpkeepHost {
@@ -65,7 +66,7 @@ export class StoreUpkeep {
     const expire = this.#startExpiry(host)
     const free = this.#startReclaiming(host)
     const next = (isExtra: boolean = false): void => {
-      const [now, wanted] = [host.now(), revocationsMax - waiting]
+      const [now, wanted] = [host.now(), revocationsMax() - waiting]
       const isTick = !isExtra || now >= tickedAt + everyMs
       if (isTick) tickedAt = now
       const commands = isTick
@@ -97,7 +98,7 @@ export class StoreUpkeep {
       }
       if (steps === null) this.#machine.collect()
       const end = host.now() + reclaimSliceMs
-      for (let step = 0; steps !== null && step < reclaimStepsMax && host.now() < end; step++) {
+      for (let step = 0; steps !== null && step < reclaimStepsMax() && host.now() < end; step++) {
         if (steps.next().done === true) steps = null
       }
       return steps !== null

@@ -8,6 +8,7 @@
  * compaction deletes changes that a watch has not reported yet, the watch ends.
  */
 import { latin1Decode } from '../base/bytes.ts'
+import { defineLimit, type Limit } from '../base/limits.ts'
 import { LongArray } from '../base/long-array.ts'
 import { type Pace, type Steps, workOfBytes } from '../base/steps.ts'
 import { type Address, type Records, sizeOfChange } from './records.ts'
@@ -72,7 +73,7 @@ export type WatchMessage<Changes = readonly Change[]> =
 const searchingMessage = { kind: 'searching' } as const
 
 /** How many changes one call of `take` examines: about a millisecond. */
-export const examinedChangesMax = 10_000
+export const examinedChangesMax: Limit = defineLimit('watch.examinedChangesMax', 10_000, 1000)
 
 /** The value of `#nextRevision` while a watch has nothing to report. */
 const upToDateRevision = Infinity
@@ -174,9 +175,9 @@ export class Watch {
     this.#partialChanges = null
     for (let examined = 0; this.#nextAddress !== 0; examined++) {
       const itsRevision = records.modRevision(this.#nextAddress)
-      const isEnough = changes.bytes > bytesWanted || examined >= examinedChangesMax
+      const isEnough = changes.bytes > bytesWanted || examined >= examinedChangesMax()
       if (itsRevision !== revision && isEnough) break
-      if (examined >= examinedChangesMax) {
+      if (examined >= examinedChangesMax()) {
         if (changes.length === 0) this.#nextRevision = revision
         this.#partialChanges = changes
         return searchingMessage
@@ -199,7 +200,7 @@ export class Watch {
   seek(): boolean {
     const { records, compactRevision } = this.#watches
     if (this.#nextRevision < compactRevision) return true
-    for (let examined = 0; examined < examinedChangesMax && !this.isUpToDate; examined++) {
+    for (let examined = 0; examined < examinedChangesMax() && !this.isUpToDate; examined++) {
       if (this.#shouldReport(this.#nextAddress)) break
       this.#nextAddress = records.published(records.after(this.#nextAddress))
       this.#nextRevision =

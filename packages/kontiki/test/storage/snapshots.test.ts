@@ -53,7 +53,7 @@ test.each([
   disk.fate = ({ what }) => {
     if (what === 'sync') syncs++
   }
-  wait(disk, (done) => writer.append(new Uint8Array(blocks * blockBytes), done))
+  wait(disk, (done) => writer.append(new Uint8Array(blocks * blockBytes()), done))
   expect(syncs).toBe(count)
 })
 

@@ -4,6 +4,7 @@
  */
 
 import { createHash } from 'node:crypto'
+import { defineLimit } from 'kontiki/internal/base/limits.js'
 import { isBytes } from 'kontiki/internal/base/realms.js'
 import type { Connection } from './connection.ts'
 import { quotedName } from './driver.ts'
@@ -18,7 +19,7 @@ export type Checksum = [sum: string, next: Position | null]
 /** A value that sorts after the name of every table. */
 export const noTable = '\u{10ffff}'
 
-const rangeRowsMax = 2000
+const rangeRowsMax = defineLimit('sql.rangeRowsMax', 2000, 3)
 const rangeBytesMax = 4 * 1024 * 1024
 
 /** Finds the next table to checksum. Full-text index data is not portable, so it is skipped. */
@@ -55,7 +56,7 @@ export function checksumRange(connection: Connection, from: Position): Checksum 
     const encoded = encode(row)
     hash.update(encoded)
     bytes += encoded.length
-    if (++rows === rangeRowsMax || bytes >= rangeBytesMax) {
+    if (++rows === rangeRowsMax() || bytes >= rangeBytesMax) {
       return [hash.digest('hex'), [name, ...row.slice(0, keys.length)]]
     }
   }

@@ -13,6 +13,7 @@ import { join } from 'node:path'
 import { type DiskBatch, type DiskState, KontikiError } from 'kontiki'
 import { assert } from 'kontiki/internal/base/assert.js'
 import { bytesEqual } from 'kontiki/internal/base/bytes.js'
+import { defineLimit } from 'kontiki/internal/base/limits.js'
 import { isOutOfSpace, noSpaceText } from 'kontiki/internal/base/space.js'
 import {
   removeFileSync,
@@ -52,7 +53,7 @@ export const queryTimeoutMsMax = 300_000
 const longWriteMs = 30_000
 /** The signals that show that a helper has crashed, and was not killed by another process. */
 const crashSignals = ['SIGSEGV', 'SIGBUS', 'SIGABRT', 'SIGILL', 'SIGFPE', 'SIGTRAP']
-const chunkBytes = 256 * 1024
+const chunkBytes = defineLimit('sql.chunkBytes', 256 * 1024, 5000)
 
 /** A restore syncs after this many bytes. One huge sync would delay the Raft log and reads. */
 const unsyncedBytesMax = 16 * 1024 * 1024
@@ -568,8 +569,8 @@ export class DatabaseFile implements DiskState {
     bytes: number,
   ): AsyncGenerator<Uint8Array> {
     try {
-      for (let offset = 0; offset < bytes; offset += chunkBytes) {
-        const chunk = Buffer.allocUnsafe(Math.min(chunkBytes, bytes - offset))
+      for (let offset = 0; offset < bytes; offset += chunkBytes()) {
+        const chunk = Buffer.allocUnsafe(Math.min(chunkBytes(), bytes - offset))
         const { bytesRead } = await handle.read(chunk, 0, chunk.length, offset)
         this.#checkOpen()
         if (current !== this.#current) throw new Error('an import has replaced the database')

@@ -16,6 +16,7 @@ import { type Activity, takeActivity } from './checkers/index.ts'
 import { faultNamed, faultNames } from './faults/faults.ts'
 import { createHostWorld } from './host-runs.ts'
 import type { HostWorld } from './hosts/world.ts'
+import { drawLimits, withLimits } from './limits.ts'
 import { runLiveness } from './liveness.ts'
 import { drawOptions, type Overrides } from './swarm.ts'
 import { type Mark, Marks, markNames } from './trace/coverage.ts'
@@ -83,6 +84,12 @@ export function runSeed(
   overrides: Overrides,
   sink: ((event: TraceEvent) => void) | null = null,
 ): RunResult {
+  // The caller's function may use a real member, which must have the real limits.
+  const outside = sink && ((event: TraceEvent) => withLimits(null, () => sink(event)))
+  return withLimits(drawLimits(seed), () => runWorlds(seed, overrides, outside))
+}
+
+function runWorlds(...[seed, overrides, sink]: Required<Parameters<typeof runSeed>>): RunResult {
   const world = new World(seed, (random) => drawOptions(random, overrides), sink)
   const nemesis = new RaftNemesis(world, faultNamed)
   const healedMs = skipsCoreSimulation(overrides) ? null : runPhases(world, nemesis)

@@ -2,6 +2,7 @@
  * Calls that begin at the same time share a command. A request, a log entry and a response cost
  * more than a small change itself. docs/decisions/0017-puts-share-a-log-entry.md has the reasons.
  */
+import { defineLimit } from '../../base/limits.ts'
 import { type ProposeSettings, pick, proposeOptions } from '../../library/index.ts'
 
 /** Consecutive calls of one kind that have the same settings. */
@@ -16,7 +17,7 @@ export abstract class Batch {
 }
 
 /** Once this many batches are waiting, they are sent early, so that the leader can start. */
-const waitingBatchesMax = 8
+const waitingBatchesMax = defineLimit('keys.waitingBatchesMax', 8, 1)
 
 /** The batches of a connection that wait for the end of the turn, in the order of their calls. */
 export class Batches {
@@ -38,7 +39,7 @@ export class Batches {
   }
 
   add(batch: Batch): void {
-    if (this.#unsentBatches.length === waitingBatchesMax) this.send()
+    if (this.#unsentBatches.length === waitingBatchesMax()) this.send()
     this.#unsentBatches.push(batch)
     if (this.#isScheduled) return
     this.#isScheduled = true

@@ -3,6 +3,7 @@
  * and needs no command to grant or revoke a lease. A spare lease is not renewed, and expires if no
  * lock takes it.
  */
+import { defineLimit } from '../../base/limits.ts'
 
 export interface Grant {
   readonly id: bigint
@@ -14,7 +15,7 @@ export interface Grant {
 }
 
 /** The most spare leases. Others are revoked, so that a burst of locks leaves few behind. */
-const spareLeasesMax = 256
+const spareLeasesMax = defineLimit('locks.spareLeasesMax', 256, 1)
 
 export class SpareLeases {
   /** The spare leases, in the order of their release. */
@@ -26,8 +27,8 @@ export class SpareLeases {
 
   /** Keeps a lease for the next lock. Returns false if the caller must revoke the lease. */
   add(grant: Grant, now: number): boolean {
-    if (this.#grants.length >= spareLeasesMax) this.#grants = this.#usableGrants(now)
-    if (this.#grants.length >= spareLeasesMax || !isUsable(grant, now)) return false
+    if (this.#grants.length >= spareLeasesMax()) this.#grants = this.#usableGrants(now)
+    if (this.#grants.length >= spareLeasesMax() || !isUsable(grant, now)) return false
     this.#grants.push(grant)
     return true
   }

@@ -1,5 +1,6 @@
 /** Leaves the keys of locks, elections, tasks and queues out of the changes of a watch. */
 import { latin1Decode, noBytes } from '../../base/bytes.ts'
+import { defineLimit } from '../../base/limits.ts'
 import type { Codec } from '../../state-machine/index.ts'
 import { defaultRange, type KeyRange, type KeyValue } from '../../store/index.ts'
 import type { StoreConnection } from '../connection/connection.ts'
@@ -8,7 +9,7 @@ import { isInternal, isReserved, mayBeCandidate } from '../connection/internal-k
 import { withRetry } from '../connection/retry.ts'
 
 /** This many keys are read at a time, without their values. */
-const pageSize = 10_000
+const pageSize = defineLimit('watch.pageSize', 10_000, 1)
 
 /** The filter of one watch. It must see each change of the watch, in their order. */
 export class DataFilter {
@@ -52,7 +53,7 @@ export class DataFilter {
   /** Loads all lock keys in one scan. Otherwise each deleted key with a hex suffix needs a read. */
   #loadLockKeys(revision: number): Promise<void> {
     const connection = this.#connection
-    const range = { ...defaultRange, keys: this.#keys, revision, limit: pageSize, keysOnly: true }
+    const range = { ...defaultRange, keys: this.#keys, revision, limit: pageSize(), keysOnly: true }
     return withRetry(connection, this.#signal, async (signal) => {
       try {
         for await (const { key, leaseId } of connection.entries(range, () => ({ signal }))) {

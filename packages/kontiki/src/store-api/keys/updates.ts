@@ -5,6 +5,7 @@
  */
 import { AsyncResource } from 'node:async_hooks'
 import { latin1Decode } from '../../base/bytes.ts'
+import { defineLimit } from '../../base/limits.ts'
 import { checkSwitch } from '../../base/options.ts'
 import { checkTime, KontikiError } from '../../client/index.ts'
 import { checkSignal, onAbort, type ProposeSettings } from '../../library/index.ts'
@@ -91,7 +92,7 @@ type Attempt =
   | { readonly kind: 'again'; readonly entry: KeyValue | undefined }
 
 /** The most updates in one round. Their callbacks run without yielding to the event loop. */
-const roundCallsMax = 1000
+const roundCallsMax = defineLimit('keys.roundCallsMax', 1000, 2)
 
 /** A call's timer waits this much longer, so that its request can time out first. */
 const timeoutGraceMs = 250
@@ -180,7 +181,7 @@ export class Updates {
       const calls: Call[] = []
       for (const call of queue.calls) {
         queue.calls.delete(call)
-        if (calls.push(call) === roundCallsMax) break
+        if (calls.push(call) === roundCallsMax()) break
       }
       await this.#runRound(queue, calls)
     }

@@ -4,6 +4,7 @@
  * are those of etcd's Go package `concurrency`, so programs in both languages can share them.
  */
 import { bytesEqual, concatBytes, utf8Encode } from '../../base/bytes.ts'
+import { defineLimit } from '../../base/limits.ts'
 import type { OperationSettings, ProposeSettings, QuerySettings } from '../../library/index.ts'
 import { quoted, warnOnce } from '../../library/index.ts'
 import {
@@ -49,7 +50,7 @@ export function exists({ key, revision: operand }: Place): Condition {
 export type BlockingRule = 'allKeys' | 'candidates'
 
 /** The number of keys that are read at a time in a search for candidates among other keys. */
-const searchPageKeys = 1000
+const searchPageKeys = defineLimit('locks.searchPageKeys', 1000, 1)
 
 /** The candidates for one lock or election. */
 export class LockQueue {
@@ -243,7 +244,7 @@ export class LockQueue {
       ...defaultRange,
       keys: this.keys,
       keysOnly: true,
-      limit: searchPageKeys,
+      limit: searchPageKeys(),
       revision,
     }
     let first: KeyValue | undefined

@@ -260,7 +260,7 @@ export class Backlog {
     const prefix = keys.lane(this.#lanes.indexOf(lane))
     const read = (after: Uint8Array | null) => {
       return withRetry(connection, this.#signal, (signal) => {
-        return readPage(connection, prefix, after, pageSize, { signal })
+        return readPage(connection, prefix, after, pageSize(), { signal })
       })
     }
     const extended = (): void => {

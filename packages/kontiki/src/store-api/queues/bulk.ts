@@ -1,5 +1,6 @@
 /** Adds, deletes and retries many jobs, in small requests that do not delay other calls. */
 import { copyError, KontikiError } from '../../base/errors.ts'
+import { defineLimit } from '../../base/limits.ts'
 import { Deadline, type OperationSettings } from '../../library/index.ts'
 import type { KeyValue, TransactionRequest } from '../../store/index.ts'
 import { messageOf } from './endings.ts'
@@ -9,10 +10,10 @@ import type { JobSettings } from './settings.ts'
 import { StoreSpace } from './space.ts'
 
 /** The most jobs that `addAll` has in flight. */
-const pendingAddsMax = 256
+const pendingAddsMax = defineLimit('queue.pendingAddsMax', 256, 2)
 
 /** A transaction takes no further job once it writes this much, so that it fits a small quota. */
-const sliceBytes = 16 * 1024
+const sliceBytes = defineLimit('queue.sliceBytes', 16 * 1024, 1)
 
 /** The most operations that change one job. They count against the limit of their transaction. */
 const operationsPerJob = 3
@@ -70,7 +71,7 @@ export async function addEach<Job>(
       if (hasFailed) return
       calls.push(add(job))
       calls.at(-1)?.catch(fail)
-      await calls.at(-pendingAddsMax)
+      await calls.at(-pendingAddsMax())
     }
   }
   try {
@@ -114,7 +115,7 @@ export async function changeEach(
       const left = old.flatMap((one) => changeOf(queue, one, revision) ?? [])
       while (left.length > 0) {
         let [length, bytes] = [0, 0]
-        while (length < left.length && bytes < sliceBytes) {
+        while (length < left.length && bytes < sliceBytes()) {
           bytes += sizeOf((left[length++] as TransactionRequest).success)
         }
         const deadline = Deadline.start(settings, connection.runtime, connection.timeoutMs)

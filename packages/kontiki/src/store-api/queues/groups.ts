@@ -4,13 +4,14 @@
  * invalid changes affect no other job. A group also requires that the queue is not paused, so only
  * a claim that is sent alone needs that condition.
  */
+import { defineLimit } from '../../base/limits.ts'
 import type { Condition, Operation } from '../../store/index.ts'
 import { absent, asTransaction, type TransactionResult, when } from './requests.ts'
 import { noTimeout, sendWithRetry } from './sending.ts'
 import type { Worker } from './worker.ts'
 
 /** The most transactions that are combined. The job records of this many fit into one answer. */
-const groupSizeMax = 24
+const groupSizeMax = defineLimit('queue.groupSizeMax', 24, 2)
 
 /** The most flushes of queued transactions in flight. Later transactions wait for the next one. */
 const pendingFlushesMax = 2
@@ -50,7 +51,7 @@ export class TransactionGroups {
     if (this.#pendingFlushes === pendingFlushesMax || this.#queuedTransactions.length === 0) return
     const sent: Promise<void>[] = []
     while (this.#queuedTransactions.length > 0) {
-      const parts = this.#queuedTransactions.splice(0, groupSizeMax)
+      const parts = this.#queuedTransactions.splice(0, groupSizeMax())
       sent.push(this.#sendTogether(parts).catch(() => this.#sendAlone(parts)))
     }
     this.#pendingFlushes += 1

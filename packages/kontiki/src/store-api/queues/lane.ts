@@ -5,10 +5,11 @@
  */
 import { latin1Decode, latin1Encode } from '../../base/bytes.ts'
 import { crc32 } from '../../base/crc32.ts'
+import { defineLimit, type Limit } from '../../base/limits.ts'
 import type { KeyValue, RangeResult } from '../../store/index.ts'
 import { isDelayedLane, type QueueKeys } from './layout.ts'
 
-export const pageSize = 512
+export const pageSize: Limit = defineLimit('queue.pageSize', 512, 1)
 
 /** A waiting job. Another worker may have claimed it a moment ago. */
 export interface Candidate {
@@ -53,7 +54,7 @@ export class Lane {
     return (
       this.#lastCoveredKey !== null &&
       this.#missedChanges === null &&
-      this.candidates.length < pageSize
+      this.candidates.length < pageSize()
     )
   }
 
@@ -82,8 +83,8 @@ export class Lane {
     const at = this.#positionOf(key)
     if (candidates[at]?.key === key) candidates.splice(at, 1)
     if (change.createRevision !== 0) candidates.splice(at, 0, this.#candidateOf(change))
-    if (candidates.length > 2 * pageSize && this.#missedChanges === null) {
-      candidates.length = 2 * pageSize
+    if (candidates.length > 2 * pageSize() && this.#missedChanges === null) {
+      candidates.length = 2 * pageSize()
       this.#lastCoveredKey = (candidates.at(-1) as Candidate).key
     }
   }
