@@ -7,9 +7,10 @@ import { pathToFileURL } from 'node:url'
 const [root, text] = process.argv.slice(2)
 const { overrides, seeds } = JSON.parse(text)
 const load = (path) => import(pathToFileURL(join(root, 'packages/testing/dist', path)).href)
-const run = overrides.programs
-  ? (await load('programs/index.js')).runWithPrograms
-  : (await load('sim/run.js')).runSeed
+const run =
+  overrides.programs || overrides.replica
+    ? (await load('programs/index.js')).runWithPrograms
+    : (await load('sim/run.js')).runSeed
 
 let found = null
 for (const seed of seeds) {

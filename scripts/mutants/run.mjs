@@ -225,7 +225,8 @@ function tell(folder, seed, overrides) {
   const servers = overrides.servers == null ? [] : ['--servers', String(overrides.servers)]
   const foreign = overrides.foreign == null ? [] : ['--foreign', String(overrides.foreign)]
   const minutes = ['--minutes', String(overrides.safetyMs / 60_000)]
-  const only = ['members', 'discovery', 'onDisk', 'programs'].filter((name) => overrides[name])
+  const kinds = ['members', 'discovery', 'onDisk', 'programs', 'replica']
+  const only = kinds.filter((name) => overrides[name])
   const flags = only.map((name) => (name === 'onDisk' ? '--on-disk' : `--${name}`))
   const options = [...servers, ...foreign, ...minutes, ...flags]
   const args = ['bin/kontiki.js', 'sim', '--seed', String(seed), ...options]

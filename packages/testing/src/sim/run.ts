@@ -61,6 +61,8 @@ export interface RunResult extends RunCounts {
   readonly onDisk?: HostWorld | null
   /** The run of programs that use the store, if `kontiki sim` has added one. */
   readonly programs?: { readonly failure: Failure | null; readonly told: readonly string[] }
+  /** The run of `openReplica`, if `kontiki sim` has added one. */
+  readonly replica?: RunResult['programs']
 }
 
 /** For each additional simulation, whether a seed includes it by default. */
@@ -153,8 +155,14 @@ function runPhases(world: World, nemesis: RaftNemesis): Milliseconds | null {
 }
 
 /** Whether the overrides select only additional simulations, without that of the Raft core. */
-function skipsCoreSimulation({ members, discovery, onDisk, programs }: Overrides): boolean {
-  return [members, discovery, onDisk, programs].includes(true)
+function skipsCoreSimulation({
+  members,
+  discovery,
+  onDisk,
+  programs,
+  replica,
+}: Overrides): boolean {
+  return [members, discovery, onDisk, programs, replica].includes(true)
 }
 
 function includesHostRun(kind: HostRunKind, seed: number, overrides: Overrides): boolean {
