@@ -359,7 +359,10 @@ export class DatabaseFile implements DiskState {
     return health.damage === null ? stats : { ...stats, damagedPages: health.damage.message }
   }
 
-  /** Throws if the file is damaged, deleted or emptied. SQLite would continue from its cache. */
+  /**
+   * Throws if the file is deleted or emptied, because SQLite would continue from its cache. Throws
+   * for damage only if another voter has an intact file.
+   */
   check(): void {
     const { path, inodes, health } = this.#current
     if (health.damage !== null && this.isReplaceable()) throw health.damage
