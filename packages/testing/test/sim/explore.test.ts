@@ -49,9 +49,8 @@ describe('a scope', () => {
 
 test('fingerprints form a set, however many there are', () => {
   const prints = new Fingerprints()
-  const print = new Fingerprint()
   const add = (value: number): boolean => {
-    print.start()
+    const print = new Fingerprint()
     print.mix(value)
     print.mix(value >>> 7)
     print.end()

@@ -49,13 +49,7 @@ export interface FoundBreach extends Breach {
 export type SearchProgress = (states: number, depth: number) => void
 
 export function explore(scope: Scope, progress: SearchProgress = () => {}): Exploration {
-  const search = new Search(scope, progress)
-  return search.run()
-}
-
-interface Frontier {
-  readonly numbers: number[]
-  readonly worlds: ClusterState[]
+  return new Search(scope, progress).run()
 }
 
 class Search {
@@ -74,11 +68,11 @@ class Search {
 
   run(): Exploration {
     const initial = this.#stateSpace.initial()
-    this.#visited.add(initial, 0, 0, noAction)
-    let frontier: Frontier = { numbers: [0], worlds: [initial] }
-    while (frontier.worlds.length > 0 && this.#breach === null && !this.#hasReachedStatesMax()) {
+    this.#visited.add(initial, 0, 0, 0)
+    let frontier = [initial]
+    while (frontier.length > 0 && !this.#isOver()) {
       frontier = this.#expand(frontier)
-      if (frontier.worlds.length > 0) this.#depth += 1
+      if (frontier.length > 0) this.#depth += 1
     }
     return {
       states: this.#visited.size,
@@ -86,36 +80,37 @@ class Search {
       depth: this.#depth,
       localStates: this.#stateSpace.localStates,
       messages: this.#stateSpace.messages.size,
-      isExhausted: frontier.worlds.length === 0 && this.#breach === null,
-      missProbability: this.#visited.collisionProbability,
+      isExhausted: frontier.length === 0 && this.#breach === null,
+      missProbability: this.#visited.size ** 2 / 2 ** 65,
       breach: this.#breach,
     }
   }
 
-  #hasReachedStatesMax(): boolean {
-    return this.#visited.size >= this.#scope.statesMax
+  #isOver(): boolean {
+    return this.#breach !== null || this.#visited.size >= this.#scope.statesMax
   }
 
-  #expand({ numbers, worlds }: Frontier): Frontier {
-    const frontier: Frontier = { numbers: [], worlds: [] }
+  /** Returns the new successors of `worlds`, which are the states that were found last. */
+  #expand(worlds: readonly ClusterState[]): ClusterState[] {
+    const frontier: ClusterState[] = []
+    const first = this.#visited.size - worlds.length
     for (const [i, world] of worlds.entries()) {
       if (i % 10_000 === 0) this.#progress(this.#visited.size, this.#depth)
-      const from = numbers[i] as number
+      const from = first + i
       // All servers are identical at the beginning, so only server 1 acts first.
       const actors = from === 0 ? 1 : world.servers.length
       for (let at = 0; at < actors; at++) this.#exploreActionsOf(world, from, at, frontier)
-      if (this.#breach !== null || this.#hasReachedStatesMax()) return frontier
+      if (this.#isOver()) return frontier
     }
     return frontier
   }
 
-  #exploreActionsOf(world: ClusterState, from: number, at: number, frontier: Frontier): void {
+  #exploreActionsOf(world: ClusterState, from: number, at: number, frontier: ClusterState[]): void {
     try {
-      this.#stateSpace.successors(world, at, (_, what, next) => {
+      this.#stateSpace.successors(world, at, (what, next) => {
         const number = this.#visited.add(next, from, at, what)
         if (number === null) return
-        frontier.numbers.push(number)
-        frontier.worlds.push(next)
+        frontier.push(next)
         const breach = this.#breach ?? findViolation(this.#stateSpace, world, next)
         if (breach === null || this.#breach !== null) return
         this.#breach = { ...breach, way: this.#describePath(this.#visited.pathTo(number)) }
@@ -194,12 +189,8 @@ export const defaultScope: Scope = {
 
 // The states found so far, and the action that first led to each.
 
-/** Marks the first state, which no action led to. */
-const noAction = 0x7fff_ffff
-
 class VisitedStates {
   readonly #fingerprints = new Fingerprints()
-  readonly #fingerprint = new Fingerprint()
   /** By state number: the preceding state, and the server and action that led from there. */
   readonly #predecessors: number[] = []
   readonly #actingServers: number[] = []
@@ -207,11 +198,6 @@ class VisitedStates {
 
   get size(): number {
     return this.#fingerprints.size
-  }
-
-  /** Upper bound for the probability that two different states were taken for the same. */
-  get collisionProbability(): number {
-    return this.#fingerprints.collisionProbability
   }
 
   /** Adds a state. Returns its number, or null if it was found before. */
@@ -226,18 +212,14 @@ class VisitedStates {
   /** Returns the actions on a shortest path from the first state to this one. */
   pathTo(number: number): ServerAction[] {
     const way: ServerAction[] = []
-    let world = number
-    for (;;) {
-      const what = this.#actions[world] as number
-      if (what === noAction) return way.reverse()
-      way.push({ at: this.#actingServers[world] as number, what })
-      world = this.#predecessors[world] as number
+    for (let world = number; world > 0; world = this.#predecessors[world] as number) {
+      way.push({ at: this.#actingServers[world] as number, what: this.#actions[world] as number })
     }
+    return way.reverse()
   }
 
   #isNew(world: ClusterState): boolean {
-    const print = this.#fingerprint
-    print.start()
+    const print = new Fingerprint()
     print.mix(world.commandsLeft)
     print.mix(world.crashesLeft)
     print.mix(world.heartbeatsLeft)
@@ -272,63 +254,44 @@ export class Fingerprints {
     return this.#size
   }
 
-  /** Upper bound for the probability that two different states had the same fingerprint. */
-  get collisionProbability(): number {
-    return this.#size ** 2 / 2 ** 65
-  }
-
   /**
    * Adds a fingerprint, and returns whether it is new. Zero marks an empty slot, so an all-zero
    * fingerprint is stored with `high` set to 1.
    */
   add(high: number, low: number): boolean {
     const first = high === 0 && low === 0 ? 1 : high
-    if (!insertFingerprint(this.#highWords, this.#lowWords, first, low)) return false
+    const mask = this.#highWords.length - 1
+    let at = low & mask
+    // Linear probing.
+    for (; !this.#holds(at, 0, 0); at = (at + 1) & mask) {
+      if (this.#holds(at, first, low)) return false
+    }
+    this.#highWords[at] = first
+    this.#lowWords[at] = low
     this.#size += 1
     if (this.#size * 5 > this.#highWords.length * 3) this.#grow()
     return true
   }
 
-  #grow(): void {
-    const high = new Uint32Array(this.#highWords.length * 2)
-    const low = new Uint32Array(this.#highWords.length * 2)
-    for (let i = 0; i < this.#highWords.length; i++) {
-      const first = this.#highWords[i] as number
-      const second = this.#lowWords[i] as number
-      if (first !== 0 || second !== 0) insertFingerprint(high, low, first, second)
-    }
-    this.#highWords = high
-    this.#lowWords = low
+  #holds(at: number, high: number, low: number): boolean {
+    return this.#highWords[at] === high && this.#lowWords[at] === low
   }
-}
 
-/** Inserts by linear probing. Returns false if the value exists. */
-function insertFingerprint(
-  highs: Uint32Array,
-  lows: Uint32Array,
-  high: number,
-  low: number,
-): boolean {
-  const mask = highs.length - 1
-  for (let at = low & mask; ; at = (at + 1) & mask) {
-    if (highs[at] === 0 && lows[at] === 0) {
-      highs[at] = high
-      lows[at] = low
-      return true
-    }
-    if (highs[at] === high && lows[at] === low) return false
+  #grow(): void {
+    const [highs, lows] = [this.#highWords, this.#lowWords]
+    this.#highWords = new Uint32Array(highs.length * 2)
+    this.#lowWords = new Uint32Array(highs.length * 2)
+    this.#size = 0
+    highs.forEach((high, at) => {
+      if (high !== 0 || lows[at] !== 0) this.add(high, lows[at] as number)
+    })
   }
 }
 
 /** Two 32-bit hashes of a sequence of numbers, each mixed as in MurmurHash3 with its own seed. */
 export class Fingerprint {
-  high = 0
-  low = 0
-
-  start(): void {
-    this.high = 0x9747b28c
-    this.low = 0x3c6ef372
-  }
+  high = 0x9747b28c
+  low = 0x3c6ef372
 
   mix(value: number): void {
     this.high = mixHash(this.high, Math.imul(value, 0xcc9e2d51))

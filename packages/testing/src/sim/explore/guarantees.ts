@@ -15,7 +15,7 @@ import {
 /** Returns the first guarantee that `world` violates, or null. `before` is the previous state. */
 export function findViolation(
   worlds: StateSpace,
-  before: ClusterState | null,
+  before: ClusterState,
   world: ClusterState,
 ): Breach | null {
   return (
@@ -44,10 +44,10 @@ function checkElectionSafety({ leaders }: ClusterState): Breach | null {
 /** Checks that each server votes at most once in a term (§3.4), over all messages ever sent. */
 function checkOneVotePerTerm(
   worlds: StateSpace,
-  before: ClusterState | null,
+  before: ClusterState,
   world: ClusterState,
 ): Breach | null {
-  if (before !== null && before.messages === world.messages) return null
+  if (before.messages === world.messages) return null
   const given = new Map<string, string>()
   for (const id of world.messages) {
     const vote = voteProvedBy(worlds.messages.get(id))
@@ -94,8 +94,7 @@ function mismatchIndex(a: LocalState, b: LocalState): number | null {
   return null
 }
 
-function checkLeaderAppendOnly(before: ClusterState | null, world: ClusterState): Breach | null {
-  if (before === null) return null
+function checkLeaderAppendOnly(before: ClusterState, world: ClusterState): Breach | null {
   for (const [i, server] of world.servers.entries()) {
     const old = before.servers[i] as LocalState
     if (old === server || old.role !== 'leader' || server.role !== 'leader') continue
@@ -132,9 +131,8 @@ function checkLeaderCompleteness({ servers, committed, leaders }: ClusterState):
 }
 
 /** Checks that a majority holds an entry when it is first committed. */
-function checkCommittedOnMajority(before: ClusterState | null, world: ClusterState): Breach | null {
-  const known = before?.committed.length ?? 0
-  const fresh = world.committed.slice(known)
+function checkCommittedOnMajority(before: ClusterState, world: ClusterState): Breach | null {
+  const fresh = world.committed.slice(before.committed.length)
   const missing = fresh.find((entry: Entry) => !isSavedOnMajority(world, entry))
   if (missing === undefined) return null
   const detail = `entry ${missing.index}@${missing.term} is committed, but no majority has it`

@@ -51,7 +51,7 @@ export interface ServerAction {
 }
 
 /** Called with each action that changes a state, and the resulting state. */
-type SuccessorVisitor = (at: number, what: LocalAction, next: ClusterState) => void
+type SuccessorVisitor = (what: LocalAction, next: ClusterState) => void
 
 export class StateSpace {
   readonly #scope: Scope
@@ -74,8 +74,9 @@ export class StateSpace {
 
   initial(): ClusterState {
     const { commands, crashes, heartbeats } = this.#scope
+    const empty = { currentTerm: 0, votedFor: null, entries: [] }
     return {
-      servers: this.voters.map((voter) => this.#localStates.initial(voter)),
+      servers: this.voters.map((voter) => this.#localStates.started(voter, empty)),
       messages: [],
       commandsLeft: commands,
       crashesLeft: crashes,
@@ -113,7 +114,21 @@ export class StateSpace {
     const before = world.servers[at] as LocalState
     const { next, sent } = this.#localStates.transition(before, what)
     if (next === before && what >= 0 && this.#areAllKnownOrObsolete(world, sent)) return
-    visit(at, what, this.#nextState(world, at, what, next, sent))
+    const servers = world.servers.with(at, next)
+    // Messages become obsolete only with a new term or role.
+    const known =
+      next.currentTerm === before.currentTerm && next.role === before.role
+        ? world.messages
+        : world.messages.filter((id) => this.#isRelevant(id, servers))
+    visit(what, {
+      servers,
+      messages: this.#withSentMessages(known, sent, servers),
+      commandsLeft: world.commandsLeft - (what <= proposeAction ? 1 : 0),
+      crashesLeft: world.crashesLeft - (what === crashAction ? 1 : 0),
+      heartbeatsLeft: world.heartbeatsLeft - (what === heartbeatAction ? 1 : 0),
+      leaders: withLeader(world.leaders, next),
+      committed: withCommitted(world.committed, next),
+    })
   }
 
   /** Whether each of these messages is already in the state, or is obsolete. */
@@ -124,53 +139,17 @@ export class StateSpace {
     return true
   }
 
-  #nextState(
-    world: ClusterState,
-    at: number,
-    what: LocalAction,
-    next: LocalState,
-    sent: readonly number[],
-  ): ClusterState {
-    const servers = world.servers.with(at, next)
-    return {
-      servers,
-      messages: this.#withSentMessages(
-        this.#relevantMessages(world, at, next, servers),
-        sent,
-        servers,
-      ),
-      commandsLeft: world.commandsLeft - (what <= proposeAction ? 1 : 0),
-      crashesLeft: world.crashesLeft - (what === crashAction ? 1 : 0),
-      heartbeatsLeft: world.heartbeatsLeft - (what === heartbeatAction ? 1 : 0),
-      leaders: withLeader(world.leaders, next),
-      committed: withCommitted(world.committed, next),
-    }
-  }
-
-  /** Returns the messages that are not obsolete. That changes only with a new term or role. */
-  #relevantMessages(
-    world: ClusterState,
-    at: number,
-    next: LocalState,
-    servers: readonly LocalState[],
-  ): readonly number[] {
-    const before = world.servers[at] as LocalState
-    if (next.currentTerm === before.currentTerm && next.role === before.role) return world.messages
-    return world.messages.filter((id) => this.#isRelevant(id, servers))
-  }
-
   #withSentMessages(
     known: readonly number[],
     sent: readonly number[],
     servers: readonly LocalState[],
   ): readonly number[] {
-    let messages: number[] | null = null
+    let messages = known
     for (const id of sent) {
       if (known.includes(id) || !this.#isRelevant(id, servers)) continue
-      messages ??= [...known]
-      messages.push(id)
+      messages = messages.toSpliced(messages.findLastIndex((other) => other < id) + 1, 0, id)
     }
-    return messages === null ? known : insertionSort(messages)
+    return messages
   }
 
   /**
@@ -186,40 +165,20 @@ export class StateSpace {
     const to = servers[this.messages.to[id] as number] as LocalState
     if (message.term > to.currentTerm) return true
     const role = receiverRoleByKind[message.kind]
-    if (role !== null) return message.term === to.currentTerm && to.role === role
+    if (role !== undefined) return message.term === to.currentTerm && to.role === role
     if (message.term === to.currentTerm) return true
     const from = servers[this.messages.from[id] as number] as LocalState
     return from.currentTerm < this.#scope.terms
   }
 }
 
-/** The role in which a server can still use a message of its own term; null for any role. */
-const receiverRoleByKind = {
-  requestVoteRequest: null,
-  appendEntriesRequest: null,
+/**
+ * The role in which a server can still use a response of its own term. The scope has no pre-votes,
+ * reads, transfers or snapshots.
+ */
+const receiverRoleByKind: Partial<Record<Message['kind'], Role['kind']>> = {
   requestVoteResponse: 'candidate',
   appendEntriesResponse: 'leader',
-  // The following kinds do not occur within the scope: no pre-votes, reads, transfers or snapshots.
-  preVoteRequest: null,
-  preVoteResponse: null,
-  readIndexRequest: null,
-  readIndexResponse: null,
-  timeoutNowRequest: null,
-  installSnapshotRequest: null,
-  installSnapshotResponse: 'leader',
-} as const
-
-/** Sorts in place by insertion, because only the last few numbers are out of order. */
-function insertionSort(numbers: number[]): number[] {
-  for (let i = 1; i < numbers.length; i++) {
-    const value = numbers[i] as number
-    let at = i
-    for (; at > 0 && (numbers[at - 1] as number) > value; at--) {
-      numbers[at] = numbers[at - 1] as number
-    }
-    numbers[at] = value
-  }
-  return numbers
 }
 
 function withLeader(leaders: readonly Leadership[], server: LocalState): readonly Leadership[] {
@@ -312,9 +271,8 @@ class LocalStates {
     return this.#statesByKey.size
   }
 
-  /** The state of a server that starts for the first time. */
-  initial(server: ServerId): LocalState {
-    const recovered = { currentTerm: 0, votedFor: null, entries: [] }
+  /** The state of a server that starts with this data. */
+  started(server: ServerId, recovered: Recovered): LocalState {
     return this.#intern(server, this.#boot(server, recovered), recovered, [])
   }
 
@@ -322,29 +280,21 @@ class LocalStates {
   transition(state: LocalState, action: LocalAction): Transition {
     const known = state.transitions.get(action)
     if (known !== undefined) return known
-    const transition =
-      action === crashAction ? this.#crash(state) : this.#computeTransition(state, action)
+    const transition = this.#computeTransition(state, action)
     state.transitions.set(action, transition)
     return transition
   }
 
-  #crash(state: LocalState): Transition {
-    const recovered = this.#replay(state).durable.reduce(diskAfterSave, state.recovered)
-    const next = this.#intern(state.server, this.#boot(state.server, recovered), recovered, [])
-    return { next, sent: [] }
-  }
-
   #computeTransition(state: LocalState, action: LocalAction): Transition {
-    const core = this.#replay(state)
+    const core = this.#boot(state.server, state.recovered)
+    for (const earlier of state.history) this.#performAction(core, earlier)
+    if (action === crashAction) {
+      const recovered = core.durable.reduce(diskAfterSave, state.recovered)
+      return { next: this.started(state.server, recovered), sent: [] }
+    }
     const sent = this.#performAction(core, action).map((message) => this.#messages.idOf(message))
     const history = [...state.history, action]
     return { next: this.#intern(state.server, core, state.recovered, history), sent }
-  }
-
-  #replay(state: LocalState): CoreWithDisk {
-    const core = this.#boot(state.server, state.recovered)
-    for (const action of state.history) this.#performAction(core, action)
-    return core
   }
 
   /** Performs an action and everything that follows immediately. Returns the messages sent. */
