@@ -52,6 +52,8 @@ export function hunt(seed: number, options: HuntOptions): BrokenScenario | null 
   return null
 }
 
+type RandomArguments = Record<'server' | 'link' | 'command', () => string>
+
 /** A kind of command with its relative frequency. */
 interface WeightedCommand {
   readonly weight: number
@@ -92,7 +94,7 @@ function drawScenario(
   // Small messages, sent one at a time, reveal bugs that larger batches hide.
   if (random.chance(0.5)) player.line('options appendEntriesBytesMax=1')
   if (random.chance(0.3)) player.line('options inflightMessagesMax=1')
-  const dice = new RandomArguments(random, ids)
+  const dice = randomArguments(random, ids)
   const known = options.foreign > 0 ? weightedCommands : [...weightedCommands, repeatCommand]
   // The ALPO protocol forgets votes in a restart. Half the runs skip restarts to find other bugs.
   const mayRestart = options.protocol !== 'alpo' || random.chance(0.5)
@@ -114,27 +116,14 @@ function pickWeighted(random: Random, weights: readonly number[]): number {
   })
 }
 
-class RandomArguments {
-  readonly #random: Random
-  readonly #ids: readonly ServerId[]
-  #commandCount = 0
-
-  constructor(random: Random, ids: readonly ServerId[]) {
-    this.#random = random
-    this.#ids = ids
-  }
-
-  server(): ServerId {
-    return this.#random.pick(this.#ids)
-  }
-
-  link(): string {
-    const from = this.server()
-    return `${from}→${this.#random.pick(this.#ids.filter((id) => id !== from))}`
-  }
-
-  command(): string {
-    this.#commandCount += 1
-    return `c${this.#commandCount}`
+function randomArguments(random: Random, ids: readonly ServerId[]): RandomArguments {
+  let commands = 0
+  return {
+    server: () => random.pick(ids),
+    link: () => {
+      const from = random.pick(ids)
+      return `${from}→${random.pick(ids.filter((id) => id !== from))}`
+    },
+    command: () => `c${++commands}`,
   }
 }

@@ -9,9 +9,6 @@ import { CommandRunner } from '../scenario/run.ts'
 import { Problem, type Protocol } from '../scenario/scenario.ts'
 import { type Observe, underAllInvariants } from '../scenario/transcript.ts'
 
-/** Runs these lines with these servers, and with the options of the original run. */
-type RerunScenario = (ids: readonly ServerId[], lines: readonly string[]) => PerformedLines
-
 /** A scenario that ends in a violation. */
 export interface BrokenScenario {
   readonly ids: readonly ServerId[]
@@ -20,66 +17,37 @@ export interface BrokenScenario {
 
 /** Returns the shortest scenario found that violates the same guarantee. */
 export function shrink(broken: BrokenScenario, observe?: Observe, sought?: Target): BrokenScenario {
-  const again: RerunScenario = (ids, lines) => play(ids, lines, observe, sought)
   let best = broken
+  /** The lines without the first, which names the servers. */
+  const commands = (): readonly string[] => best.performed.lines.slice(1)
+  /** Runs a part of the lines, and keeps it if it is shorter and violates the same guarantee. */
+  const tryPart = (ids: readonly ServerId[], keeps: (line: string, i: number) => boolean): void => {
+    const other = { ids, performed: play(ids, commands().filter(keeps), observe, sought) }
+    if (other.performed.breach?.invariant !== best.performed.breach?.invariant) return
+    if (scenarioSize(other) < scenarioSize(best)) best = other
+  }
   for (;;) {
-    const shorter = removeUnneededServers(removeUnneededLines(best, again), again)
-    if (scenarioSize(shorter) >= scenarioSize(best)) return shorter
-    best = shorter
+    const beforeRound = best
+    let stretch = Math.ceil(commands().length / 2)
+    while (stretch >= 1) {
+      const before = best
+      for (let at = commands().length - stretch; at > -stretch; at -= stretch) {
+        tryPart(best.ids, (_, i) => i < at || i >= at + stretch)
+      }
+      if (stretch > 1 || best === before) stretch = Math.floor(stretch / 2)
+    }
+    // Removes servers that are not needed, but keeps at least three.
+    for (const id of beforeRound.ids) {
+      const others = best.ids.filter((other) => other !== id)
+      const mentions = new RegExp(`(^|[\\s→])${id}($|[\\s→])`, 'u')
+      if (others.length >= 3) tryPart(others, (line) => !mentions.test(line))
+    }
+    if (best === beforeRound) return best
   }
 }
 
 function scenarioSize({ ids, performed }: BrokenScenario): number {
   return performed.lines.length + ids.length
-}
-
-function removeUnneededLines(broken: BrokenScenario, again: RerunScenario): BrokenScenario {
-  let best = broken
-  let stretch = Math.ceil(commandLinesOf(best).length / 2)
-  while (stretch >= 1) {
-    const before = commandLinesOf(best).length
-    for (let at = commandLinesOf(best).length - stretch; at > -stretch; at -= stretch) {
-      const lines = commandLinesOf(best).filter((_, i) => i < at || i >= at + stretch)
-      best = tryCandidate(best, best.ids, lines, again)
-    }
-    if (stretch > 1 || commandLinesOf(best).length === before) stretch = Math.floor(stretch / 2)
-  }
-  return best
-}
-
-/** Removes servers that are not needed, but keeps at least three. */
-function removeUnneededServers(broken: BrokenScenario, again: RerunScenario): BrokenScenario {
-  let best = broken
-  for (const id of broken.ids) {
-    if (best.ids.length <= 3) return best
-    const ids = best.ids.filter((other) => other !== id)
-    const mentions = new RegExp(`(^|[\\s→])${id}($|[\\s→])`, 'u')
-    best = tryCandidate(
-      best,
-      ids,
-      commandLinesOf(best).filter((line) => !mentions.test(line)),
-      again,
-    )
-  }
-  return best
-}
-
-/** Returns a scenario's lines without the first, which names the servers. */
-function commandLinesOf({ performed }: BrokenScenario): readonly string[] {
-  return performed.lines.slice(1)
-}
-
-/** Runs a candidate scenario. Returns it if it is shorter and violates the same guarantee. */
-function tryCandidate(
-  best: BrokenScenario,
-  ids: readonly ServerId[],
-  lines: readonly string[],
-  again: RerunScenario,
-): BrokenScenario {
-  const performed = again(ids, lines)
-  if (performed.breach?.invariant !== best.performed.breach?.invariant) return best
-  const other = { ids, performed }
-  return scenarioSize(other) < scenarioSize(best) ? other : best
 }
 
 // Runs a scenario as a list of lines. Lines that cannot be carried out are skipped, because the
@@ -113,11 +81,10 @@ export class LineRunner {
     observe: Observe = underAllInvariants,
     sought: Target = defaultTarget,
   ) {
-    this.#ids = new Set()
+    this.#ids = new Set(ids)
     this.#runner = new CommandRunner(observe, sought.protocol)
     this.#target = sought
     this.line(`servers ${ids.join(' ')}`)
-    for (const id of ids) this.#ids.add(id)
   }
 
   get performed(): PerformedLines {
