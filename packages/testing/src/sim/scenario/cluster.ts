@@ -2,7 +2,6 @@
  * The cluster of a scenario on Raft, with disks controlled by commands, forged messages, and an
  * observer that checks every event.
  */
-import type { Recovered } from 'kontiki/internal/ports'
 import {
   configuration,
   emptyConfiguration,
@@ -19,8 +18,6 @@ import type { ClusterSetup } from './run.ts'
 import { impossible, Problem } from './scenario.ts'
 import { ScenarioServer } from './server.ts'
 import { describeForTranscript, type ScenarioObserver, unobserved } from './transcript.ts'
-
-const emptyDurableState: Recovered = { currentTerm: 0, votedFor: null, entries: [] }
 
 function onEach<T>(items: readonly T[], cluster: ScenarioCluster, action: (item: T) => void): void {
   for (const item of items) cluster.turn(() => action(item))
@@ -64,8 +61,7 @@ export class ScenarioCluster extends ManualCluster<Message, ScenarioServer> {
     super(setup, isOfSort, describeForTranscript)
     const { ids } = setup
     const initialVoters = ids.filter((id) => !setup.joining.has(id))
-    for (const id of ids) {
-      const initial = setup.disks.get(id) ?? emptyDurableState
+    for (const [id, initial] of setup.disks) {
       const server = new ScenarioServer(id, initial, setup.foreign.has(id), {
         configuration: setup.joining.has(id) ? emptyConfiguration : configuration(initialVoters),
         options: { verify: true, sizeOfEntry, ...setup.options },

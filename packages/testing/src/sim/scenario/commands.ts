@@ -236,12 +236,6 @@ interface Word {
   readonly isQuoted: boolean
 }
 
-/** A one-way network link between two servers. */
-interface Link {
-  readonly from: ServerId
-  readonly to: ServerId
-}
-
 /** `1→2` and `1->2` are one link; `1↔2` and `1<->2` are both directions. */
 const linkPattern = /^(.+?)(→|↔|<->|->)(.+)$/
 
@@ -359,7 +353,7 @@ export class Words {
     return linkPattern.test(this.#nextUnquoted)
   }
 
-  link(): Link & { readonly bothWays: boolean } {
+  link(): Links & Pick<Message, 'from' | 'to'> {
     const text = this.word('a link such as 1→2')
     const [, from, sign, to] = linkPattern.exec(text) ?? []
     if (from === undefined || to === undefined) {
@@ -474,17 +468,11 @@ export function placeholderEntry(index: LogIndex, term: Term): Entry {
   return entry(index, term, 'command', utf8Encode(`${index}@${term}`))
 }
 
-/** A configuration without its addresses. */
-interface Membership {
-  readonly voters: readonly ServerId[]
-  readonly learners: readonly ServerId[]
-}
-
 /** Converts a requested change into the complete new configuration. */
 export function membershipOf(
   wanted: RequestedChange,
   { voters, learners }: Configuration,
-): Membership {
+): Pick<Configuration, 'voters' | 'learners'> {
   if (wanted.kind === 'whole') return wanted
   const { kind, servers } = wanted
   const isOther = (id: ServerId): boolean => !servers.includes(id)

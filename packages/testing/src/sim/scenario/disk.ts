@@ -29,7 +29,15 @@ export class DiskFailure extends Error {
 
 export class ManualDisk implements Storage {
   mode: DiskMode = 'saves'
-  readonly space: Space
+  readonly space: { -readonly [Name in keyof Space]: Space[Name] } = {
+    isFull: false,
+    roomBytes: 0,
+    watch: (changed) => {
+      this.#onSpaceChanged = changed
+    },
+    // Nothing to check: only a scenario's commands change the free space.
+    recheck: () => {},
+  }
   readonly #tasks: Tasks
   readonly #watcher: DiskWatcher
   #currentTerm: Term
@@ -40,7 +48,6 @@ export class ManualDisk implements Storage {
   #baseIndex: LogIndex = 0
   #snapshots: ManualSnapshots
   #pendingSave: PendingSave | null = null
-  #freeBytes: number | null = null
   /** Notifies the running server that the disk's free space has changed. */
   #onSpaceChanged: () => void = () => {}
 
@@ -51,20 +58,6 @@ export class ManualDisk implements Storage {
     this.#votedFor = initial.votedFor
     this.#entries = [...initial.entries]
     this.#snapshots = this.#createEmptySnapshots()
-    const roomBytes = (): number | null => this.#freeBytes
-    this.space = {
-      get isFull(): boolean {
-        return roomBytes() !== null
-      },
-      get roomBytes(): number {
-        return roomBytes() ?? 0
-      },
-      watch: (changed) => {
-        this.#onSpaceChanged = changed
-      },
-      // Nothing to check: only a scenario's commands change the free space.
-      recheck: () => {},
-    }
   }
 
   get snapshots(): ManualSnapshots {
@@ -120,20 +113,18 @@ export class ManualDisk implements Storage {
    * mode `fails`, the operation ends with an error.
    */
   finish(): void {
-    const failure = this.#injectedFailure()
+    const failure = this.mode === 'fails' ? new DiskFailure('the disk has failed') : null
     if (this.#pendingSave === null) {
       this.#snapshots.finish(failure)
       return
     }
     const { batches, done } = this.#pendingSave
     this.#pendingSave = null
-    if (failure !== null) {
-      done(failure)
-      return
+    if (failure === null) {
+      for (const batch of batches) this.#write(batch)
+      this.#watcher.saved()
     }
-    for (const batch of batches) this.#write(batch)
-    this.#watcher.saved()
-    done(null)
+    done(failure)
   }
 
   /** Completes the save and the snapshot that were held. Call it when the mode `holds` ends. */
@@ -163,9 +154,9 @@ export class ManualDisk implements Storage {
 
   /** Limits the space left for the log to this number of bytes; null removes the limit. */
   fill(roomBytes: number | null): void {
-    this.#freeBytes = roomBytes
-    const changed = this.#onSpaceChanged
-    this.#tasks.add(changed)
+    this.space.isFull = roomBytes !== null
+    this.space.roomBytes = roomBytes ?? 0
+    this.#tasks.add(this.#onSpaceChanged)
   }
 
   close(closed?: (error: Error | null) => void): void {
@@ -183,10 +174,6 @@ export class ManualDisk implements Storage {
       if (this.#pendingSave === null) this.finish()
       else this.#publishSoon()
     })
-  }
-
-  #injectedFailure(): DiskFailure | null {
-    return this.mode === 'fails' ? new DiskFailure('the disk has failed') : null
   }
 
   #write({ currentTerm, votedFor, snapshot, truncateFrom, entries }: SaveBatch): void {

@@ -246,11 +246,6 @@ export abstract class ManualCluster<M extends RoutedMessage, S extends ManualSer
     this.fireTimerAt(id, nextDeadline)
   }
 
-  /** Advances the clocks of these servers. The alarm with the least time left fires first. */
-  wait(ids: readonly ServerId[], duration: Milliseconds): void {
-    this.#advanceClocks(ids, duration, () => {})
-  }
-
   /**
    * Lets time pass for all servers, and delivers messages at once. The transcript leaves out the
    * messages, but shows what the servers do.
@@ -259,11 +254,12 @@ export abstract class ManualCluster<M extends RoutedMessage, S extends ManualSer
     const deliver = (): void => this.network.deliver(anyMessage, untilQuiet)
     this.transcript.isBrief = true
     deliver()
-    this.#advanceClocks(this.ids, duration, deliver)
+    this.wait(this.ids, duration, deliver)
     this.transcript.isBrief = false
   }
 
-  #advanceClocks(ids: readonly ServerId[], duration: Milliseconds, afterwards: () => void): void {
+  /** Advances the clocks of these servers. The alarm with the least time left fires first. */
+  wait(ids: readonly ServerId[], duration: Milliseconds, afterwards?: () => void): void {
     const waiting = ids.map((id) => ({ id, begin: this.server(id).clock.now() }))
     const timeLeft = ({ id, begin }: { id: ServerId; begin: Milliseconds }): Milliseconds =>
       (this.server(id).clock.deadline ?? Number.POSITIVE_INFINITY) - begin
@@ -275,7 +271,7 @@ export abstract class ManualCluster<M extends RoutedMessage, S extends ManualSer
         this.setClock(id, Math.max(this.server(id).clock.now(), begin + passed))
       }
       this.wake(first.id)
-      afterwards()
+      afterwards?.()
     }
     for (const { id, begin } of waiting) this.setClock(id, begin + duration)
   }

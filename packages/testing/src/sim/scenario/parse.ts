@@ -372,19 +372,24 @@ function parseCount(words: Words): Expectation | null {
 function parseField(words: Words): Expectation {
   const isSaved = words.take('saved')
   const name = words.word('an expectation')
+  const expected = (field: ExpectedField, value: number | string): Expectation => {
+    return { kind: 'field', field, value, at: parseAtServers(words) }
+  }
+  const indexOrNone = () => (words.take('none') ? 'none' : words.integer('an index'))
+  const serverOrNone = () => (words.take('none') ? 'none' : words.server())
   switch (name) {
     case 'log':
       return parseLog(words, isSaved)
     case 'term':
-      return fieldExpectation(isSaved ? 'savedTerm' : 'term', words.integer('a term'), words)
+      return expected(isSaved ? 'savedTerm' : 'term', words.integer('a term'))
     case 'vote':
-      return fieldExpectation(isSaved ? 'savedVote' : 'vote', serverOrNone(words), words)
+      return expected(isSaved ? 'savedVote' : 'vote', serverOrNone())
     case 'snapshot':
-      return fieldExpectation(isSaved ? 'savedSnapshot' : 'snapshot', indexOrNone(words), words)
+      return expected(isSaved ? 'savedSnapshot' : 'snapshot', indexOrNone())
     case 'leaderId':
-      return fieldExpectation('leaderId', serverOrNone(words), words)
+      return expected('leaderId', serverOrNone())
     case 'commitIndex':
-      return fieldExpectation('commitIndex', words.integer('an index'), words)
+      return expected('commitIndex', words.integer('an index'))
     case 'matchIndex':
     case 'nextIndex': {
       const value = words.integer('an index')
@@ -403,18 +408,6 @@ function parseLog(words: Words, isSaved: boolean): Expectation {
   const terms = parseTerms(words)
   const after = words.take('after') ? words.integer('an index') : 0
   return { kind: 'log', isSaved, terms, after, at: parseAtServers(words) }
-}
-
-function indexOrNone(words: Words): number | string {
-  return words.take('none') ? 'none' : words.integer('an index')
-}
-
-function serverOrNone(words: Words): string {
-  return words.take('none') ? 'none' : words.server()
-}
-
-function fieldExpectation(name: ExpectedField, value: number | string, words: Words): Expectation {
-  return { kind: 'field', field: name, value, at: parseAtServers(words) }
 }
 
 // Membership changes, leadership transfers and expected configurations.
@@ -475,114 +468,64 @@ const defaultRequestId = 1
  */
 function parseMessage(from: ServerId, to: ServerId, text: string): Message {
   const [kind = ''] = text.split(/\s/u, 1)
-  const fields = new MessageFields(text.slice(kind.length))
-  const message = buildMessage(kind, from, to, fields)
-  fields.end()
-  return message
+  let rest = text.slice(kind.length)
+  const message = buildMessage(kind, from, to, (name, pattern, isOptional) => {
+    if (isOptional && !new RegExp(`\\s${name}=`, 'u').test(rest)) return []
+    const match = pattern.exec(rest)
+    if (match === null) throw new Problem('SYNTAX', `the message has no ${name}`)
+    rest = rest.replace(match[0], '')
+    return match.slice(1)
+  })
+  if (rest.trim() === '') return message
+  throw new Problem('SYNTAX', `"${rest.trim()}" is not a field of this message`)
 }
 
-function buildMessage(kind: string, from: ServerId, to: ServerId, fields: MessageFields): Message {
-  const term = fields.number('term')
-  const requestId = fields.numberOr('requestId', defaultRequestId)
+/** Removes a field from a message, whose fields may be in any order. Returns the matched groups. */
+type TakeField = (name: string, pattern: RegExp, isOptional?: boolean) => string[]
+
+function buildMessage(kind: string, from: ServerId, to: ServerId, take: TakeField): Message {
+  const number = (name: string, usual?: number): number =>
+    Number(take(name, new RegExp(`(?<=\\s)${name}=(\\d+)`, 'u'), usual !== undefined)[0] ?? usual)
+  const place = (name: string, isOptional = false): [index: number, term: number] => {
+    const [index, term] = take(name, new RegExp(`(?<=\\s)${name}=(\\d+)@(\\d+)`, 'u'), isOptional)
+    return [Number(index ?? 0), Number(term ?? 0)]
+  }
+  const either = (yes: string, no: string): boolean =>
+    take(`${yes} or ${no}`, new RegExp(`\\b(${yes}|${no})\\b`))[0] === yes
+  const term = number('term')
+  const requestId = number('requestId', defaultRequestId)
   // Response constructors take the request that they answer, so swap sender and receiver.
   const answered = { from: to, to: from, requestId }
   switch (kind) {
-    case 'RequestVoteRequest': {
-      const [lastIndex, lastTerm] = fields.place('last')
-      return requestVoteRequest(from, to, term, lastIndex, lastTerm, requestId)
-    }
+    case 'RequestVoteRequest':
+      return requestVoteRequest(from, to, term, ...place('last'), requestId)
     case 'RequestVoteResponse':
-      return requestVoteResponse(answered, term, fields.either('granted', 'refused'))
+      return requestVoteResponse(answered, term, either('granted', 'refused'))
     case 'AppendEntriesRequest': {
-      const entries = fields.entries()
-      const [prevIndex, prevTerm] = fields.place('prev')
-      const leaderCommit = fields.number('leaderCommit')
-      return appendEntriesRequest(
-        from,
-        to,
-        term,
-        prevIndex,
-        prevTerm,
-        entries,
-        leaderCommit,
-        requestId,
-      )
+      const entries = parseEntries(take('entries', /(?<=\s)entries=\[(.*)\]/u)[0] ?? '')
+      const prev = place('prev')
+      const leaderCommit = number('leaderCommit')
+      return appendEntriesRequest(from, to, term, ...prev, entries, leaderCommit, requestId)
     }
     case 'AppendEntriesResponse':
-      if (fields.either('success', 'failure')) {
-        return appendEntriesAccepted(answered, term, fields.numberOr('matchIndex', 0))
+      if (either('success', 'failure')) {
+        return appendEntriesAccepted(answered, term, number('matchIndex', 0))
       }
-      return appendEntriesRefused(answered, term, ...fields.placeOr('hint', [0, 0]))
+      return appendEntriesRefused(answered, term, ...place('hint', true))
     default:
       throw new Problem('SYNTAX', `there is no kind of message "${kind}"`)
   }
 }
 
-/** The fields of a message, in any order. Each field is removed when it is read. */
-class MessageFields {
-  #text: string
-
-  constructor(text: string) {
-    this.#text = text
-  }
-
-  number(name: string): number {
-    return Number(this.#require(name, this.#take(new RegExp(`(?<=\\s)${name}=(\\d+)`, 'u')))[0])
-  }
-
-  numberOr(name: string, otherwise: number): number {
-    return this.#has(name) ? this.number(name) : otherwise
-  }
-
-  place(name: string): [number, number] {
-    const [index, term] = this.#require(
-      name,
-      this.#take(new RegExp(`(?<=\\s)${name}=(\\d+)@(\\d+)`, 'u')),
-    )
-    return [Number(index), Number(term)]
-  }
-
-  placeOr(name: string, otherwise: [number, number]): [number, number] {
-    return this.#has(name) ? this.place(name) : otherwise
-  }
-
-  either(yes: string, no: string): boolean {
-    const [word] = this.#require(`${yes} or ${no}`, this.#take(new RegExp(`\\b(${yes}|${no})\\b`)))
-    return word === yes
-  }
-
-  entries(): Entry[] {
-    const [list = ''] = this.#require('entries', this.#take(/(?<=\s)entries=\[(.*)\]/u))
-    const pattern = /(\d+)@(\d+)(?: (noop)| "((?:[^"\\]|\\.)*)")?(?:, |$)/gu
-    const rest = list.replace(pattern, '')
-    if (rest !== '') throw new Problem('SYNTAX', `"${rest}" is not a list of entries`)
-    return [...list.matchAll(pattern)].map(([, index, term, noop, command]) => {
-      if (noop !== undefined) return entry(Number(index), Number(term), 'noop', utf8Encode(''))
-      if (command === undefined) return placeholderEntry(Number(index), Number(term))
-      return entry(Number(index), Number(term), 'command', utf8Encode(command))
-    })
-  }
-
-  end(): void {
-    const rest = this.#text.trim()
-    if (rest !== '') throw new Problem('SYNTAX', `"${rest}" is not a field of this message`)
-  }
-
-  #has(name: string): boolean {
-    return new RegExp(`(?<=\\s)${name}=`, 'u').test(this.#text)
-  }
-
-  #take(pattern: RegExp): string[] | null {
-    const match = pattern.exec(this.#text)
-    if (match === null) return null
-    this.#text = this.#text.replace(match[0], '')
-    return match.slice(1)
-  }
-
-  #require(name: string, groups: string[] | null): string[] {
-    if (groups === null) throw new Problem('SYNTAX', `the message has no ${name}`)
-    return groups
-  }
+function parseEntries(list: string): Entry[] {
+  const pattern = /(\d+)@(\d+)(?: (noop)| "((?:[^"\\]|\\.)*)")?(?:, |$)/gu
+  const rest = list.replace(pattern, '')
+  if (rest !== '') throw new Problem('SYNTAX', `"${rest}" is not a list of entries`)
+  return [...list.matchAll(pattern)].map(([, index, term, noop, command]) => {
+    if (noop !== undefined) return entry(Number(index), Number(term), 'noop', utf8Encode(''))
+    if (command === undefined) return placeholderEntry(Number(index), Number(term))
+    return entry(Number(index), Number(term), 'command', utf8Encode(command))
+  })
 }
 
 // Selectors of messages and links: `1→2`, `1↔2`, `to 3`, `from 1`, `responses from 2 to 1`,

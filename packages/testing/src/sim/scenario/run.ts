@@ -17,7 +17,6 @@ import {
   rewrite,
   type Scenario,
   ScenarioError,
-  type Step,
 } from './scenario.ts'
 import { forgeryCheckers, type Observe, underAllInvariants } from './transcript.ts'
 
@@ -65,11 +64,17 @@ function runUnderProtocol(
   const runner = new CommandRunner(observe, protocol)
   let lastLine = 1
   for (const block of blocks) {
-    const steps = block.steps.filter(({ only }) => only === null || only === protocol)
-    const failure = runSteps(file, steps, runner)
-    outputs.push(runner.takeOutput())
-    if (failure !== null) return failure
-    lastLine = steps.at(-1)?.line ?? lastLine
+    try {
+      for (const { line, commands, only } of block.steps) {
+        if (only !== null && only !== protocol) continue
+        lastLine = line
+        runner.perform(commands)
+      }
+    } catch (error) {
+      return asScenarioError(error, file, lastLine)
+    } finally {
+      outputs.push(runner.takeOutput())
+    }
   }
   const problem = runner.end()
   return problem === null ? null : asScenarioError(problem, file, lastLine)
@@ -78,22 +83,6 @@ function runUnderProtocol(
 function hasForgeries({ blocks }: Scenario): boolean {
   const steps = blocks.flatMap((block) => block.steps)
   return steps.some(({ commands }) => commands.some(({ kind }) => kind === 'forge'))
-}
-
-/** Runs the steps until one fails. Returns that error with its line number, or null. */
-function runSteps(
-  file: string,
-  steps: readonly Step[],
-  runner: CommandRunner,
-): ScenarioError | null {
-  for (const { line, commands } of steps) {
-    try {
-      runner.perform(commands)
-    } catch (error) {
-      return asScenarioError(error, file, line)
-    }
-  }
-  return null
 }
 
 /**
@@ -176,7 +165,7 @@ export class CommandRunner {
 /** The initial state of a cluster. */
 export interface ClusterSetup {
   readonly ids: readonly ServerId[]
-  /** Initial contents of the disks. Servers that are not listed start empty. */
+  /** Initial contents of the disks of all servers. */
   readonly disks: ReadonlyMap<ServerId, Recovered>
   readonly foreign: ReadonlySet<ServerId>
   /** Servers that start without a configuration and wait to be added. */

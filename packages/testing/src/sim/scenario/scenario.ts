@@ -92,36 +92,22 @@ function parseOutputs(
   protocols: readonly Protocol[],
 ): OutputsByProtocol {
   const outputs = new Map<Protocol, string[]>()
+  const separators = protocols.length === 1 ? ['----'] : protocols.map((one) => `---- ${one}`)
   let output: string[] = []
   for (const [i, line] of lines.entries()) {
-    const found = outputSeparator.exec(line)
-    if (found === null) {
+    if (!outputSeparator.test(line)) {
       output.push(line)
       continue
     }
-    const protocol = found[1] ?? protocols[0]
-    if (
-      !protocols.some((known) => known === protocol) ||
-      (found[1] === undefined) !== isSingleProtocol(protocols)
-    ) {
-      const wanted = isSingleProtocol(protocols)
-        ? '----'
-        : protocols.map((known) => `---- ${known}`).join(', ')
-      throw new ScenarioError(
-        'SYNTAX',
-        file,
-        firstLine + i,
-        `the output must follow a line ${wanted}`,
-      )
+    const protocol = protocols[separators.indexOf(line)]
+    if (protocol === undefined) {
+      const problem = `the output must follow a line ${separators.join(', ')}`
+      throw new ScenarioError('SYNTAX', file, firstLine + i, problem)
     }
     output = []
-    outputs.set(protocol as Protocol, output)
+    outputs.set(protocol, output)
   }
   return outputs
-}
-
-function isSingleProtocol(protocols: readonly Protocol[]): boolean {
-  return protocols.length === 1
 }
 
 /** Parses the steps of one line, and adds its declarations to `known`. */
@@ -159,7 +145,9 @@ function parseProtocols(text: string, { servers }: Declarations): Protocol[] {
   const protocols: Protocol[] = []
   while (!words.isAtEnd) {
     const word = words.word('a protocol')
-    if (!isProtocol(word)) throw new Problem('SYNTAX', `there is no protocol "${word}"`)
+    if (word !== 'raft' && word !== 'alpo') {
+      throw new Problem('SYNTAX', `there is no protocol "${word}"`)
+    }
     if (protocols.includes(word)) throw new Problem('SYNTAX', `${word} is listed twice`)
     protocols.push(word)
   }
@@ -179,23 +167,16 @@ function declareServers(ids: readonly ServerId[], servers: Set<ServerId>): void 
 }
 
 /** Splits a text at separators outside of quotes, and omits blank pieces. */
-function splitOutsideQuotes(text: string, separator: string): string[] {
-  const pieces = ['']
-  let isQuoted = false
-  for (let i = 0; i < text.length; i++) {
-    const character = text[i] as string
-    if (character === '"') isQuoted = !isQuoted
-    if (isQuoted && character === '\\') {
-      pieces.push(`${pieces.pop()}${character}${text[i + 1] ?? ''}`)
-      i += 1
-    } else if (!isQuoted && text.startsWith(separator, i)) {
-      pieces.push('')
-      i += separator.length - 1
-    } else {
-      pieces.push(`${pieces.pop()}${character}`)
-    }
+function splitOutsideQuotes(text: string, separator: ';' | ' and ' | ' # '): string[] {
+  const pieces: string[] = []
+  let start = 0
+  // Quoted texts match too, so that the search skips the separators in them.
+  for (const match of text.matchAll(new RegExp(`"(?:[^"\\\\]|\\\\.)*"?|${separator}`, 'gs'))) {
+    if (match[0] !== separator) continue
+    pieces.push(text.slice(start, match.index))
+    start = match.index + separator.length
   }
-  return pieces.filter((piece) => piece.trim() !== '')
+  return [...pieces, text.slice(start)].filter((piece) => piece.trim() !== '')
 }
 
 /** The new output of each paragraph, by protocol; undefined if the paragraph did not run. */
@@ -208,7 +189,7 @@ export function rewrite({ blocks, protocols }: Scenario, played: NewOutputs): st
     lines.push(...source)
     for (const protocol of protocols) {
       const output = played.get(protocol)?.[i] ?? expected?.get(protocol) ?? []
-      const isOnly = isSingleProtocol(protocols)
+      const isOnly = protocols.length === 1
       if (output.length === 0 && !(isOnly && expected !== null)) continue
       lines.push(isOnly ? '----' : `---- ${protocol}`, ...output)
     }
@@ -271,9 +252,3 @@ export function impossible(problem: string): Problem {
 
 /** The protocols in which a scenario can run. */
 export type Protocol = 'raft' | 'alpo'
-
-const protocols: readonly Protocol[] = ['alpo', 'raft']
-
-function isProtocol(word: string): word is Protocol {
-  return protocols.some((protocol) => protocol === word)
-}

@@ -3,7 +3,7 @@
  * control. This object survives the server's crashes.
  */
 import { assert, unreachable } from 'kontiki/internal/base/assert.js'
-import { utf8Encode } from 'kontiki/internal/base/bytes.js'
+import { concatBytes, utf8Encode } from 'kontiki/internal/base/bytes.js'
 import { crc32 } from 'kontiki/internal/base/crc32.js'
 import type { Random } from 'kontiki/internal/base/random.js'
 import type { Clock, Recovered } from 'kontiki/internal/ports'
@@ -35,9 +35,9 @@ import {
   describeDurable,
   describeEntries,
   describeText,
+  formatLastEntry,
   linesOf,
   type ScenarioObserver,
-  SnapshotReporter,
   type Transcript,
 } from './transcript.ts'
 
@@ -75,11 +75,15 @@ export class ScenarioServer implements ManualServer {
   readonly #readNames: string[] = []
   #nextChangeId = 0
   #nextTransferId = 0
-  /** The state machine of the running server. */
-  #machine = new ScenarioMachine()
+  /** The state machine: each command as a line, so that scenarios control the size of snapshots. */
+  #lines: Uint8Array[] = []
+  /** The CRC-32 of all lines. The checkers compare the digests of the servers. */
+  #digest = 0
   /** Entries applied since the last {@link reportApplied}. */
-  #unreportedEntries: Entry[] = []
-  readonly #snapshotReporter = new SnapshotReporter()
+  readonly #unreportedEntries: Entry[] = []
+  /** The snapshot that the state machine has loaded since then. */
+  #unreportedSnapshot: Snapshot | null = null
+  #reported = { snapshotIndex: 0, baseIndex: 0 }
 
   constructor(
     id: ServerId,
@@ -192,11 +196,13 @@ export class ScenarioServer implements ManualServer {
       now: this.clock.now(),
       recovered: this.disk.recover(),
     })
-    this.#machine = new ScenarioMachine()
+    this.#setLines([])
     this.#driver = this.#createDriver(raft)
     this.#observer.restarted(this.id, this.disk.recover())
     this.#driver.start()
-    this.#snapshotReporter.begin(this.#driver.state)
+    // The stored snapshot is not reported.
+    this.#unreportedSnapshot = null
+    this.#reported = compactionOf(this.#driver.state)
   }
 
   /** Simulates a loss of power. The first `keeping` batches of the save in progress are durable. */
@@ -252,16 +258,20 @@ export class ScenarioServer implements ManualServer {
 
   /** Writes one line for all entries applied in a turn, and lines about snapshots. */
   reportApplied(): void {
-    const { transcript } = this.#environment
-    const restored = this.#snapshotReporter.takeRestored()
-    if (restored !== null) transcript.say(this.id, restored)
-    const applied = this.#unreportedEntries
-    this.#unreportedEntries = []
-    if (applied.length > 0) transcript.say(this.id, `commits ${describeEntries(applied)}`)
-    const { state } = this
-    if (state === null) return
-    for (const what of this.#snapshotReporter.takeCompactionLines(state))
-      transcript.say(this.id, what)
+    const [restored, applied] = [this.#unreportedSnapshot, this.#unreportedEntries.splice(0)]
+    this.#unreportedSnapshot = null
+    if (restored !== null) this.#writeLine(`restores the state after ${formatLastEntry(restored)}`)
+    if (applied.length > 0) this.#writeLine(`commits ${describeEntries(applied)}`)
+    if (this.state === null) return
+    const { snapshot, log } = this.state
+    const before = this.#reported
+    this.#reported = compactionOf(this.state)
+    if (restored !== null) return
+    if (snapshot !== null && snapshot.lastIndex > before.snapshotIndex) {
+      const last = formatLastEntry(snapshot)
+      this.#writeLine(`has taken a snapshot through ${last}, of ${snapshot.size} bytes`)
+    }
+    if (log.baseIndex > before.baseIndex) this.#writeLine(`drops its log through ${log.baseIndex}`)
   }
 
   #createDriver(raft: DelayTrackingRaft): RaftDriver {
@@ -275,16 +285,23 @@ export class ScenarioServer implements ManualServer {
       encode: (message) => {
         this.#observer.sent(message)
         const bytes = encodeMessage(this.isForeign ? asCourseMessage(message) : message)
-        if (raft.hasWaited(message)) waited.add(bytes)
+        if (raft.delayedMessages.has(message)) waited.add(bytes)
         return bytes
       },
       apply: (entry) => {
-        this.#machine.apply(entry)
-        this.#observer.applied(this.id, entry, this.#machine.digest)
+        if (entry.kind === 'command') {
+          const line = concatBytes([entry.command, utf8Encode('\n')])
+          this.#lines.push(line)
+          this.#digest = crc32(line, this.#digest)
+        }
+        this.#observer.applied(this.id, entry, this.#digest)
         this.#unreportedEntries.push(entry)
       },
       snapshots: this.isForeign ? null : this.#snapshotParts(),
-      answer: (answer) => this.#reportAnswer(answer),
+      answer: (answer) => {
+        if (answer.kind === 'accepted' || answer.kind === 'changeAccepted') return
+        this.#writeLine(this.#describeAnswer(answer))
+      },
       notice: (notice) => this.#reportNotice(notice),
       fatal: (error) => {
         transcript.say(this.id, `stops: ${error.message}`)
@@ -294,42 +311,38 @@ export class ScenarioServer implements ManualServer {
   }
 
   #snapshotParts(): SnapshotParts {
-    const machine = this.#machine
     const restore = (pieces: Iterable<Uint8Array>, snapshot: Snapshot): void => {
-      machine.restore(pieces)
-      this.#observer.restored(this.id, snapshot, machine.digest)
-      this.#snapshotReporter.restored(snapshot)
+      this.#setLines(Array.from(pieces, (piece) => piece.slice()))
+      this.#observer.restored(this.id, snapshot, this.#digest)
+      this.#unreportedSnapshot = snapshot
     }
-    const source = { take: () => machine.snapshot(), restore }
+    const source = { take: () => [...this.#lines], restore }
     return { source, store: this.disk.snapshots, options: manualSnapshotOptions }
   }
 
-  #reportAnswer(answer: Answer): void {
-    if (answer.kind === 'accepted' || answer.kind === 'changeAccepted') return
-    if (answer.kind === 'changeRefused') {
-      this.#writeLine(`refuses the change: ${[answer.refusal, ...answer.servers].join(' ')}`)
-      return
-    }
-    if (answer.kind === 'transferred') {
-      this.#writeLine(`has transferred the leadership to ${answer.leaderId}`)
-      return
-    }
-    if (answer.kind === 'transferRefused') {
-      this.#writeLine(`refuses the transfer: ${answer.refusal}`)
-      return
-    }
-    if (answer.kind === 'readGranted') {
-      const name = this.#readNames[answer.readId]
-      assert(name !== undefined, 'what may be read was asked for')
-      this.#writeLine(`can answer read "${name}" at ${answer.index}`)
-      return
+  #setLines(lines: Uint8Array[]): void {
+    this.#lines = lines
+    this.#digest = crc32(concatBytes(lines), 0)
+  }
+
+  #describeAnswer(answer: Exclude<Answer, { kind: 'accepted' | 'changeAccepted' }>): string {
+    switch (answer.kind) {
+      case 'changeRefused':
+        return `refuses the change: ${[answer.refusal, ...answer.servers].join(' ')}`
+      case 'transferred':
+        return `has transferred the leadership to ${answer.leaderId}`
+      case 'transferRefused':
+        return `refuses the transfer: ${answer.refusal}`
+      case 'readGranted':
+        assert(answer.readId in this.#readNames, 'what may be read was asked for')
+        return `can answer read "${this.#readNames[answer.readId]}" at ${answer.index}`
     }
     const what =
       answer.kind === 'readRefused'
         ? `refuses read "${this.#readNames[answer.readId]}"`
         : `refuses ${describeText(this.#proposals[answer.proposalId] as string)}`
     const leader = answer.leaderId === null ? 'leader unknown' : `${answer.leaderId} leads`
-    this.#writeLine(`${what}: ${answer.refusal}, ${leader}`)
+    return `${what}: ${answer.refusal}, ${leader}`
   }
 
   #writeLine(what: string): void {
@@ -345,6 +358,10 @@ export class ScenarioServer implements ManualServer {
   }
 }
 
+function compactionOf({ snapshot, log }: RaftState): { snapshotIndex: number; baseIndex: number } {
+  return { snapshotIndex: snapshot?.lastIndex ?? 0, baseIndex: log.baseIndex }
+}
+
 /** The part of a server's state that must be on its disk after the next save. */
 export function stateToPersist({ currentTerm, votedFor, log, snapshot }: RaftState): Recovered {
   const entries = log.slice((snapshot?.lastIndex ?? 0) + 1, log.lastIndex + 1)
@@ -353,59 +370,13 @@ export function stateToPersist({ currentTerm, votedFor, log, snapshot }: RaftSta
 
 /** Raft's core, extended to remember which messages had to wait for the disk. */
 class DelayTrackingRaft extends Raft {
-  readonly #delayedMessages = new WeakSet<Message>()
+  readonly delayedMessages = new WeakSet<Message>()
 
   override takeEffects(): Effects {
     const effects = super.takeEffects()
-    for (const message of effects.save?.thenSend ?? []) this.#delayedMessages.add(message)
+    for (const message of effects.save?.thenSend ?? []) this.delayedMessages.add(message)
     return effects
   }
-
-  hasWaited(message: Message): boolean {
-    return this.#delayedMessages.has(message)
-  }
-}
-
-// The state machine of a scenario's servers. It keeps every command as a line, so that a scenario
-// controls the size of snapshots. The checkers compare the digests of the servers.
-
-const newline = 0x0a
-
-class ScenarioMachine {
-  #lines: Uint8Array[] = []
-  #digest = 0
-
-  /** The CRC-32 of all lines. */
-  get digest(): number {
-    return this.#digest
-  }
-
-  apply(entry: Entry): void {
-    if (entry.kind === 'command') this.#appendLine(withNewline(entry.command))
-  }
-
-  /** Returns the current state; entries applied later do not change it. */
-  snapshot(): Iterable<Uint8Array> {
-    return [...this.#lines]
-  }
-
-  restore(pieces: Iterable<Uint8Array>): void {
-    this.#lines = []
-    this.#digest = 0
-    for (const piece of pieces) this.#appendLine(piece.slice())
-  }
-
-  #appendLine(bytes: Uint8Array): void {
-    this.#lines.push(bytes)
-    this.#digest = crc32(bytes, this.#digest)
-  }
-}
-
-function withNewline(command: Uint8Array): Uint8Array {
-  const line = new Uint8Array(command.length + 1)
-  line.set(command)
-  line[command.length] = newline
-  return line
 }
 
 /** A server's clock, which moves only by commands. */

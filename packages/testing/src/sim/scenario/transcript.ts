@@ -13,7 +13,6 @@ import {
   describeEntry,
   describeMessage,
   type Entry,
-  type LogIndex,
   type Message,
   type Milliseconds,
   type Peer,
@@ -35,7 +34,7 @@ const charactersShownMax = 24
 export class Transcript<M extends RoutedMessage = Message> {
   readonly #describeMessage: (message: M) => string
   readonly #subjectWidth: number
-  #lines: string[] = []
+  readonly #lines: string[] = []
   /** Suppresses all output. */
   isMuted = false
   /** Leaves out messages, and consecutive repetitions of a server's action. */
@@ -63,9 +62,7 @@ export class Transcript<M extends RoutedMessage = Message> {
 
   /** Returns the lines written since the last call. */
   take(): string[] {
-    const lines = this.#lines
-    this.#lines = []
-    return lines
+    return this.#lines.splice(0)
   }
 
   #addLine(subject: string, text: string): void {
@@ -112,7 +109,7 @@ export function describeText(text: string): string {
  */
 export function describeDurable({ currentTerm, votedFor, entries, snapshot }: Recovered): string {
   const terms = formatTerms(entries.map((entry) => entry.term))
-  const covered = snapshot == null ? '' : `snapshot ${snapshot.lastIndex}@${snapshot.lastTerm}, `
+  const covered = snapshot == null ? '' : `snapshot ${formatLastEntry(snapshot)}, `
   return `term ${currentTerm}, votedFor ${votedFor ?? 'none'}, ${covered}log ${terms}`
 }
 
@@ -134,7 +131,7 @@ export function linesOf(sight: Exclude<Sight, 'messages'>, server: ScenarioServe
     case 'peers':
       return peerLines(server.running.state)
     case 'timers':
-      return [timerLine(server)]
+      return [timerLine(server.running.state, server.clock.now())]
     default:
       return unreachable(sight)
   }
@@ -175,16 +172,10 @@ function replicationModeText(peer: Peer): string {
   return peer.streaming ? 'streaming' : 'probing'
 }
 
-function timerLine(server: ScenarioServer): string {
-  const state = server.running.state
-  const now = server.clock.now()
-  if (state.role.kind !== 'leader')
-    return `starts an election in ${timeLeftText(state.electionDeadline, now)}`
-  return `sends heartbeats in ${timeLeftText(state.role.heartbeatDeadline, now)}`
-}
-
-function timeLeftText(deadline: Milliseconds, now: Milliseconds): string {
-  return `${(deadline - now).toFixed(1)} ms`
+function timerLine({ role, electionDeadline }: RaftState, now: Milliseconds): string {
+  const what = role.kind === 'leader' ? 'sends heartbeats' : 'starts an election'
+  const deadline = role.kind === 'leader' ? role.heartbeatDeadline : electionDeadline
+  return `${what} in ${(deadline - now).toFixed(1)} ms`
 }
 
 /** Writes all messages in flight, in the order in which they were sent. */
@@ -203,60 +194,8 @@ export function showMessages<M extends RoutedMessage>(
   }
 }
 
-/** Writes transcript lines when a server takes or restores a snapshot, or compacts its log. */
-export class SnapshotReporter {
-  /** The state of the running server. */
-  #state: RaftState | null = null
-  #snapshotIndex: LogIndex = 0
-  #baseIndex: LogIndex = 0
-  #restoredSnapshot: Snapshot | null = null
-
-  /** Starts tracking a server that has just started. Its stored snapshot is not reported. */
-  begin(state: RaftState): void {
-    this.#state = state
-    this.#restoredSnapshot = null
-    this.#rememberSnapshotIndexes(state)
-  }
-
-  /** Records that the state machine has loaded a snapshot, before it applies anything else. */
-  restored(snapshot: Snapshot): void {
-    if (this.#state !== null) this.#restoredSnapshot = snapshot
-  }
-
-  /** Returns the line about a restored snapshot, to print before the applied entries. */
-  takeRestored(): string | null {
-    const restored = this.#restoredSnapshot
-    this.#restoredSnapshot = null
-    if (restored === null || this.#state === null) return null
-    this.#rememberSnapshotIndexes(this.#state)
-    return `restores the state after ${formatLastEntry(restored)}`
-  }
-
-  /**
-   * Returns the lines about new snapshots and dropped entries. Print them after the applied
-   * entries.
-   */
-  takeCompactionLines(state: RaftState): string[] {
-    const { snapshot, log } = state
-    const told: string[] = []
-    if (snapshot !== null && snapshot.lastIndex > this.#snapshotIndex) {
-      told.push(
-        `has taken a snapshot through ${formatLastEntry(snapshot)}, of ${snapshot.size} bytes`,
-      )
-    }
-    if (log.baseIndex > this.#baseIndex) told.push(`drops its log through ${log.baseIndex}`)
-    this.#rememberSnapshotIndexes(state)
-    return told
-  }
-
-  #rememberSnapshotIndexes({ snapshot, log }: RaftState): void {
-    this.#snapshotIndex = snapshot?.lastIndex ?? 0
-    this.#baseIndex = log.baseIndex
-  }
-}
-
 /** Formats the last entry that a snapshot covers: `5@2`. */
-function formatLastEntry({ lastIndex, lastTerm }: Snapshot): string {
+export function formatLastEntry({ lastIndex, lastTerm }: Snapshot): string {
   return `${lastIndex}@${lastTerm}`
 }
 

@@ -1,11 +1,7 @@
 /** The runner itself: what it refuses, what it detects, and that it records what happened. */
 import { describe, expect, test } from 'vitest'
-import {
-  type Observe,
-  parseScenario,
-  runScenario,
-  underAllInvariants,
-} from '../../../src/sim/scenario/index.ts'
+import { parseScenario, runScenario } from '../../../src/sim/scenario/index.ts'
+import { type Observe, underAllInvariants } from '../../../src/sim/scenario/transcript.ts'
 
 function run(commands: string, observe: Observe = underAllInvariants) {
   return runScenario(parseScenario(`servers 1 2 3\n${commands}\n----\n`, 'play'), observe)
