@@ -9,6 +9,7 @@ interface LeaseActions {
   revoke(): Promise<void>
   /** Called when the lease is closed or lost, before its signal aborts. */
   readonly stopped?: (() => void) | undefined
+  readonly extended?: ((id: bigint, validUntil: number) => void) | undefined
   /** Called once the lease is revoked or lost, and needs no further request. */
   ended?(): void
 }
@@ -101,6 +102,7 @@ export class Lease {
   /** Makes the lease valid for one TTL from `renewedAt`, and schedules the next renewal. */
   #extend(renewedAt: number): void {
     this.#validUntil = renewedAt + this.#ttlMs
+    this.#actions.extended?.(this.id, this.#validUntil)
     this.#cancelDeadline()
     const { runtime } = this.#actions
     const leftMs = Math.max(0, this.#validUntil - runtime.now())

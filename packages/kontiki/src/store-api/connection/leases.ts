@@ -36,6 +36,8 @@ export interface LockLeaseHooks {
 }
 
 export class Leases {
+  /** Receives each time until which a holder relies on its lease. Simulations check it. */
+  onExtended: ((id: bigint, validUntil: number) => void) | undefined
   readonly #connection: StoreConnection
   readonly #watchBeginnings: WatchStartRevisions
   /** The leases that may still exist, each with a promise for the end of its lock's action. */
@@ -84,6 +86,7 @@ export class Leases {
       },
       revoke: () => this.#endLease(grant, lock),
       stopped: lock?.stopped,
+      extended: this.onExtended,
       ended: () => this.#leases.delete(lease),
     })
     this.#leases.set(lease, null)
