@@ -86,6 +86,10 @@ test('users keep their permissions in an upgrade with discovery', async () => {
   )
 }, 600_000)
 
+test('a job fails at once if its result is refused', async () => {
+  await findRun(({ activities }) => activities.includes('queue'), ['result of a job refused'])
+}, 600_000)
+
 test('jobs survive lost workers and a full store', async () => {
   await findRun(
     ({ smallQuotaBytes }) => smallQuotaBytes !== null,

@@ -9,7 +9,7 @@ import { bytesOf, newSecret, Store, type StoreConnection } from 'kontiki/interna
 import type { Workload } from '../sim/index.ts'
 import type { SimulatedMember } from '../simulated-member.ts'
 import type { Members } from './members.ts'
-import { ignoreOutage, isOwnFailure } from './outages.ts'
+import { isOwnFailure, tolerate } from './outages.ts'
 import type { Stage } from './stage.ts'
 
 const [secretKey, guestKey] = ['secret', 'guest']
@@ -89,12 +89,13 @@ export class AccessControl implements Workload {
       const client = stage.random.pick([...clients, null])
       const members = [...this.#members.running.values()]
       const attempt = client === null ? this.#useToken() : this.#tryForbiddenKey(client)
-      stage.spawn(
-        attempt.catch((error) => {
-          if (refusalCodes.test(error.code)) stage.marks.hit('request without permission refused')
-          else if (!members.some(({ server }) => isOwnFailure(error, server))) ignoreOutage(error)
-        }),
-      )
+      const refused = attempt.catch((error) => {
+        if (members.some(({ server }) => isOwnFailure(error, server))) return
+        if (!refusalCodes.test(error.code)) throw error
+        stage.marks.hit('request without permission refused')
+        stage.check('access is refused', null)
+      })
+      stage.spawn(tolerate(stage, client?.name ?? 'cluster', refused))
     }
   }
 
@@ -102,7 +103,7 @@ export class AccessControl implements Workload {
   #askForTransfer(client: ClientCore): void {
     client.call('admin', { json: JSON.stringify({ kind: 'transfer', to: null }) }, {}, (result) => {
       if (result.error !== null || JSON.parse(result.json).kind === 'refused') return
-      this.#stage.fail('permissions hold', 'a user other than root has transferred the leadership')
+      this.#stage.check('access is refused', 'a user other than root transfers the leadership')
     })
   }
 
@@ -128,9 +129,6 @@ export class AccessControl implements Workload {
       : store.get(secretKey, { consistency: how }))
     // A stale read may find nothing: a lagging server has neither the users nor the key yet.
     if (how === 'stale' && result === null) return
-    this.#stage.fail(
-      'permissions hold',
-      `${connection.name} has used the key ${secretKey} (${how})`,
-    )
+    this.#stage.check('access is refused', `${connection.name} has used ${secretKey} (${how})`)
   }
 }

@@ -8,7 +8,7 @@ import type { DiskMachine } from 'kontiki/internal/library'
 import { isDamage } from 'kontiki/internal/state-machine'
 import { requestBytesMax } from 'kontiki/internal/store-api'
 import type { Script, Workload } from '../sim/index.ts'
-import { ignoreOutage } from './outages.ts'
+import { tolerate } from './outages.ts'
 import type { Stage } from './stage.ts'
 
 type Transfer = [serial: number, source: number, target: number, amount: number]
@@ -45,12 +45,14 @@ export const bank: DiskMachine<Database> = defineDatabase({
   procedures: { transfer: { 1: transferProcedure } },
 })
 
+const failing = { sql: 'UPDATE accounts SET balance = 1', expectRows: 0 }
 const deliberateRollback = new Error('the program gives up its transfer')
 
 export class Bank implements Workload {
   readonly #stage: Stage
   /** By serial number: whether a transfer must be stored; null if its outcome is unknown. */
   readonly #isCommittedBySerial: (boolean | null)[] = []
+  #seenCount = 0
 
   constructor(stage: Stage) {
     this.#stage = stage
@@ -58,53 +60,51 @@ export class Bank implements Workload {
 
   /** Runs one audit or one transfer. `work` simulates the program being busy for a time. */
   async use(db: Database, work: (ms: number) => Promise<void>): Promise<void> {
-    const { random, isSettling, now } = this.#stage
+    const { random, isSettling } = this.#stage
     if (isSettling) return
-    const call = random.chance(0.3) ? this.#audit(db) : this.#transfer(db, work)
-    await call.catch((error) => this.#rethrowUnlessExpected(error, now))
+    await this.#despiteDamage(random.chance(0.3) ? this.#audit(db) : this.#transfer(db, work))
   }
 
   /** Runs one audit. */
   read(db: Database): Promise<void> {
-    const { now } = this.#stage
-    return this.#audit(db).catch((error) => this.#rethrowUnlessExpected(error, now))
+    return this.#despiteDamage(this.#audit(db))
   }
 
   *afterRecovery(): Script {
     const stage = this.#stage
     const { runtime, bytes } = stage.connect('auditor', 'app')
     const db = runtime.addMachines({}, bytes, { bank }, 5000).machines.bank
-    const check = async (): Promise<void> => {
-      const { now } = stage
-      try {
-        await db.compare()
-        await this.#transfer(db, async () => {})
-        await this.#checkByReplay(db)
-      } catch (error) {
-        // `compare` reads all pages, so a member may detect earlier damage only now.
-        this.#rethrowUnlessExpected(error, now)
-        stage.trace(`the audit fails: ${error}`)
-        await stage.sleep(500).then(check)
-      }
+    let isAudited = false
+    const audit = async (): Promise<void> => {
+      // `compare` reads all pages, so a member may detect earlier damage only now.
+      await db.compare()
+      await this.#transfer(db, async () => {})
+      await this.#checkByReplay(db)
+      isAudited = true
     }
-    if (stage.random.chance(0.3)) yield* stage.finish('a large write', this.#transferLarge(db))
-    yield* stage.finish('the audit of the bank', check())
+    const call = (made: Promise<void>) => tolerate(stage, 'auditor', this.#despiteDamage(made))
+    const repeat = async (): Promise<void> => {
+      for (await call(audit()); !isAudited; await call(audit())) await stage.sleep(500)
+    }
+    if (stage.random.chance(0.3))
+      yield* stage.finish('a large write', call(this.#transferLarge(db)))
+    yield* stage.finish('the audit of the bank', repeat())
   }
 
-  /** Rethrows the error, unless an outage or an injected damage of a database explains it. */
-  #rethrowUnlessExpected(error: unknown, calledAtMs: number): void {
-    const damaged = this.#stage.world.servers
-      .filter(({ databaseDamagedUntil }) => databaseDamagedUntil >= calledAtMs)
-      .map(({ id }) => id)
-    const groups = /different contents: (.*)/.exec(`${error}`)?.[1]?.split('; ') ?? []
-    const intact = groups.filter((ids) => ids.split(', ').some((id) => !damaged.includes(id)))
-    if (intact.length === 1) return
-    if (damaged.length === 0 || !isDamage(error)) ignoreOutage(error)
+  /** Awaits a call that was just made. Ignores an error that the damage of a database explains. */
+  #despiteDamage(call: Promise<void>): Promise<void> {
+    const { faults, serverIds, now } = this.#stage.world
+    return call.catch((error) => {
+      const damaged = serverIds.filter((id) => faults.has(id, 'damagedDatabase', now))
+      const groups = /different contents: (.*)/.exec(`${error}`)?.[1]?.split('; ') ?? []
+      const intact = groups.filter((ids) => ids.split(', ').some((id) => !damaged.includes(id)))
+      if (intact.length !== 1 && (damaged.length === 0 || !isDamage(error))) throw error
+    })
   }
 
   /** Sends a transfer too large for one request. The leader may crash between its chunks. */
   async #transferLarge(db: Database, mayCrash = true): Promise<void> {
-    const { world, random, marks, now } = this.#stage
+    const { world, random, marks } = this.#stage
     const { leader, options } = world
     const active = leader?.running?.parts.plan.machine.features?.active?.names ?? []
     const isFirstUse = !active.some((name) => name.endsWith('.revision-3'))
@@ -123,7 +123,7 @@ export class Bank implements Workload {
         : db.transaction((tx) => tx.batch(statements)))
       marks.hit('SQL write sent in pieces')
     }).catch(async (error) => {
-      if (!isFirstUse || error.code !== 'TOO_LARGE') return this.#rethrowUnlessExpected(error, now)
+      if (!isFirstUse || error.code !== 'TOO_LARGE') throw error
       // Faults have delayed the activation of chunked writes, which needs all members. Retry.
       await this.#stage.sleep(500)
       await this.#transferLarge(db, false)
@@ -134,6 +134,7 @@ export class Bank implements Workload {
     const { random } = this.#stage
     return this.#sendAndRecord((transfer) => {
       if (random.chance(0.6)) return this.#inTransaction(db, transfer, work)
+      if (random.chance(0.2)) return db.batch([...statementsOf(transfer), failing])
       return random.chance(0.5) ? db.batch(statementsOf(transfer)) : db.call('transfer', transfer)
     })
   }
@@ -148,46 +149,48 @@ export class Bank implements Workload {
       await send(transfer)
       this.#isCommittedBySerial[serial] = true
     } catch (error) {
-      const { outcome } = error as { readonly outcome?: string }
-      if (error === deliberateRollback || outcome === 'notApplied')
-        this.#isCommittedBySerial[serial] = false
-      if (error !== deliberateRollback) throw error
+      const { outcome, code } = error as { readonly outcome?: string; readonly code?: string }
+      const isDeliberate = error === deliberateRollback || code === 'CONDITION_FAILED'
+      if (isDeliberate || outcome === 'notApplied') this.#isCommittedBySerial[serial] = false
+      if (!isDeliberate) throw error
     }
   }
 
   /** Transfers by read-modify-write. Some transactions are slow, and lose the write lock. */
   async #inTransaction(db: Database, transfer: Transfer, work: (ms: number) => Promise<void>) {
-    const { random, marks } = this.#stage
+    const { random, marks, world } = this.#stage
     const [, source, target, amount] = transfer
     let runs = 0
     await db.transaction(async (tx) => {
       if (++runs > 1) marks.hit('SQL transaction repeated after a conflict')
       const add = async (id: number, change: number): Promise<number> => {
         const balance = Number((await tx.get(balanceSql, [id]))?.balance)
-        if (random.chance(0.1)) await work(random.pick([50, 50, 3000]))
+        const ms = random.chance(0.1) ? random.pick([50, 50, 3000]) : 0
+        if (ms > 50) world.faults.addOutage('cluster', 'slow transaction')
+        if (ms > 0) await work(ms)
         await tx.run('UPDATE accounts SET balance = ? WHERE id = ?', [balance + change, id])
         return balance
       }
       const seen = await add(source, -amount)
       if (random.chance(0.1)) throw deliberateRollback
       // A batch that fails must undo only its own statements.
-      const failing = [{ sql: 'UPDATE accounts SET balance = 1', expectRows: 0 }]
-      if (random.chance(0.1)) await tx.batch(failing).catch(() => {})
+      if (random.chance(0.1)) await tx.batch([failing]).catch(() => {})
       await add(target, amount)
       await tx.exec(`${insertTransferSql} (?, ?, ?, ?, ?)`, [...transfer, seen])
     })
     marks.hit('SQL transaction committed')
   }
 
-  /** Checks that a query sees only complete transfers, including all acknowledged ones. */
+  /** Checks that a query sees only complete transfers, and all acknowledged or seen ones. */
   async #audit(db: Database): Promise<void> {
-    const acknowledged = this.#isCommittedBySerial.filter(Boolean).length
+    const least = Math.max(this.#seenCount, this.#isCommittedBySerial.filter(Boolean).length)
     const sql =
       'SELECT sum(balance) AS sum, (SELECT count(*) FROM transfers) AS count FROM accounts'
     const { sum, count } = (await db.get(sql)) ?? {}
-    if (sum !== 0) this.#stage.fail('serializability', `the balances add up to ${sum}`)
-    if (Number(count) >= acknowledged) return
-    this.#stage.fail('linearizability', `a query finds ${count} of ${acknowledged} transfers`)
+    this.#stage.check('transfers are serial', sum !== 0 && `the balances add up to ${sum}`)
+    const what = `a query finds ${count} of ${least} transfers`
+    this.#stage.check('queries are current', !(Number(count) >= least) && what)
+    this.#seenCount = Math.max(this.#seenCount, Number(count))
   }
 
   async #checkByReplay(db: Database): Promise<void> {
@@ -200,22 +203,17 @@ export class Bank implements Workload {
     const rows = transfers.rows as [...Transfer, seen: number][]
     const balances = new Array<number>(accountCount).fill(0)
     for (const [serial, source, target, amount, seen] of rows) {
-      if (seen !== balances[source]) {
-        stage.fail(
-          'serializability',
-          `transfer ${serial} has read ${seen}, not ${balances[source]}`,
-        )
-      }
+      const what = `transfer ${serial} has read ${seen}, not ${balances[source]}`
+      stage.check('transfers are serial', seen !== balances[source] && what)
       balances[source] = Number(balances[source]) - amount
       balances[target] = Number(balances[target]) + amount
     }
-    if (`${stored.rows}` !== `${balances}`) {
-      stage.fail('serializability', `the balances are ${stored.rows}, not ${balances}`)
-    }
+    const what = `the balances are ${stored.rows}, not ${balances}`
+    stage.check('transfers are serial', `${stored.rows}` !== `${balances}` && what)
     for (const [serial, isExpected] of mustExist.entries()) {
       const { length } = rows.filter((row) => row[0] === serial)
-      if (isExpected === null ? length <= 1 : length === Number(isExpected)) continue
-      stage.fail('exactly once', `transfer ${serial} is stored ${length} times`)
+      const isWrong = isExpected === null ? length > 1 : length !== Number(isExpected)
+      stage.check('transfers commit once', isWrong && `transfer ${serial} has ${length} rows`)
     }
   }
 }

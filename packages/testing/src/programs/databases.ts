@@ -1,7 +1,7 @@
 /** Manages the SQLite files of each simulated server: opens them, and injects damage. */
-import { readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs'
+import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { basename } from 'node:path'
-import { isDamage, runnerOf } from 'kontiki/internal/state-machine'
+import { runnerOf } from 'kontiki/internal/state-machine'
 import {
   type ClusterProcess,
   type CrashKind,
@@ -22,8 +22,8 @@ export class Databases implements Workload {
   readonly #folders: readonly SimFolders<SimulatedFiles>[]
   /** The database files of every folder of the run, including folders that were deleted. */
   readonly #allFiles: SimulatedFiles[] = []
-  /** For each server, its start count (`lives`) when it last closed its files for a repair. */
-  readonly #livesAtLastRepair = new Map<WorldServer, number>()
+  /** The servers that have yet to discard a damaged database. */
+  readonly #damaged = new Set<WorldServer>()
 
   constructor(stage: Stage) {
     this.#stage = stage
@@ -39,7 +39,7 @@ export class Databases implements Workload {
   parts(server: WorldServer, parts: GivenParts, process: ClusterProcess): GivenParts {
     const machine = runnerOf(parts.plan.machine)
     const runtime = new ProcessRuntime(this.#stage.world, untrackedWaits, process)
-    const suspended = (): void => void this.#livesAtLastRepair.set(server, server.lives)
+    const suspended = (): void => this.#stage.world.faults.addOutage(server.name, 'machineRepair')
     this.ended(server, 'kill')
     const machineFiles = this.#filesOf(server).open({
       machine,
@@ -52,7 +52,7 @@ export class Databases implements Workload {
       quarantining: () => {
         suspended()
         this.#stage.marks.hit('damaged database replaced')
-        this.#recordDiscard(server)
+        this.#damaged.delete(server)
       },
     })
     return { ...parts, data: { ...parts.data, machineFiles } }
@@ -62,40 +62,28 @@ export class Databases implements Workload {
     for (const files of this.#filesOf(server).all) files.close(kind)
   }
 
-  /** Whether the server may stop with this error. It may if damage recurs after its one repair. */
-  excuses(server: WorldServer, error: Error): boolean {
-    return isDamage(error) && this.#livesAtLastRepair.get(server) === server.lives
-  }
-
   loseFiles(server: WorldServer): void {
     this.#filesOf(server).own.change(deleteAll)
-    this.#recordDiscard(server)
+    this.#damaged.delete(server)
   }
 
   /** Damages a database file. A flipped bit must break a page's format: SQLite has no checksums. */
   damageDatabase(server: WorldServer, how: FileDamage): string {
-    const { random } = this.#stage
-    server.isDamaged = true
+    const { random, world } = this.#stage
+    server.recordDamage()
     return this.#filesOf(server).own.change((paths) => {
       const names = how === 'lost' ? /\d\.sqlite(-wal)?$/ : /\d\.sqlite$/
       const [path] = random.shuffle(paths.filter((one) => names.test(one)))
       if (path === undefined) return 'no file is damaged'
       this.#stage.marks.hit('file of a database damaged')
-      server.databaseDamagedUntil = Infinity
+      this.#damaged.add(server)
+      world.faults.addDamage(server.name, 'damagedDatabase', () => this.#damaged.has(server))
       const bytes = readFileSync(path)
       const at = pageBytes * Math.floor((random.float() * bytes.length) / pageBytes)
+      if (how === 'flipped') bytes[at] = Number(bytes[at]) ^ 0x40
+      else bytes.subarray(at, at + pageBytes).fill(how === 'zeroed' ? 0 : 0xa5)
       if (how === 'lost') rmSync(path)
-      else if (how === 'cut') truncateSync(path, at)
-      else if (how !== 'flipped') {
-        writeFileSync(
-          path,
-          bytes.fill(how === 'zeroed' ? 0 : 0xa5, at, Math.min(at + pageBytes, bytes.length)),
-        )
-      } else
-        writeFileSync(
-          path,
-          bytes.map((byte, i) => (i === at ? byte ^ 0x40 : byte)),
-        )
+      else writeFileSync(path, how === 'cut' ? bytes.subarray(0, at) : bytes)
       return `${basename(path)} is ${how}${how === 'lost' ? '' : ` at byte ${at}`}`
     })
   }
@@ -104,10 +92,6 @@ export class Databases implements Workload {
   async close(): Promise<void> {
     for (const server of this.#stage.world.servers) this.ended(server, 'kill')
     await Promise.all(this.#allFiles.map(({ closed }) => closed))
-  }
-
-  #recordDiscard(server: WorldServer): void {
-    server.databaseDamagedUntil = Math.min(server.databaseDamagedUntil, this.#stage.now)
   }
 
   #filesOf({ place }: WorldServer): SimFolders<SimulatedFiles> {

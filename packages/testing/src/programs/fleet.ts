@@ -6,6 +6,7 @@ import type { Milliseconds } from 'kontiki/internal/raft'
 import type { Broken, Script, Workload, WorldServer } from '../sim/index.ts'
 import type { Members } from './members.ts'
 import { type Checks, electionName, lockName, Program } from './program.ts'
+import { checking } from './rules.ts'
 import type { Stage } from './stage.ts'
 import { dataPrefix, stateText } from './watches.ts'
 import type { SharedMembers } from './workers.ts'
@@ -80,14 +81,13 @@ export class Fleet implements Workload {
     stage.isSettling = true
     stage.trace('the programs settle')
     const unanswered = new Set(this.running)
-    for (const program of unanswered) {
-      const answered = program.probe().then(() => unanswered.delete(program))
-      stage.spawn(answered.catch((error) => program.rethrowUnlessExpected(error)))
-    }
+    for (const program of unanswered)
+      stage.spawn(program.tolerate(program.probe()).then(() => unanswered.delete(program)))
     yield* world.waitUntil(() => {
       const waiting = [...unanswered].find(({ isRunning }) => isRunning)
       return waiting === undefined ? null : `${waiting.name} gets no answer`
     })
+    checking('programs settle')
     for (;;) {
       yield* world.wait(checkEveryMs * options.pace)
       const open = unmetExpectation(stage, this, sinceMs)
@@ -168,10 +168,10 @@ export class Fleet implements Workload {
     if (kind === 'crashes') {
       // Crash in the next event, so that the pending request is still sent.
       world.later(0, () => runtime.crash(random.pick(['kill', 'power'])))
-      this.#undoLater(ms, () => this.#startRemote(name))
+      this.#undoLater(ms, () => this.#startRemote(name), name, kind)
     } else if (kind === 'is paused') {
       runtime.pause()
-      this.#undoLater(ms, () => runtime.resume())
+      this.#undoLater(ms, () => runtime.resume(), name, kind)
     } else {
       for (const { id } of world.servers) this.#blockLink(id, name, ms)
       if (kind === 'is cut off') for (const { id } of world.servers) this.#blockLink(name, id, ms)
@@ -195,7 +195,6 @@ export class Fleet implements Workload {
     if (server.lagMs > 0 || server.state?.role.kind !== 'follower') return
     const ms = stage.drawMs(1000, 4000)
     const name = random.pick(remoteProgramNames)
-    server.disturb(ms)
     server.lagMs = stage.drawMs(100, 1500)
     stage.trace(`${server.id} lags by ${Math.round(server.lagMs)} ms, and ${name} must use it`)
     this.#undoLater(ms, () => {
@@ -208,15 +207,18 @@ export class Fleet implements Workload {
   #blockLink(from: string, to: string, ms: Milliseconds): void {
     const { connections } = this.#stage.world
     connections.block(from, to)
-    this.#undoLater(ms, () => connections.unblock(from, to))
+    const program = remoteProgramNames.includes(from) ? from : to
+    this.#undoLater(ms, () => connections.unblock(from, to), program, 'is cut off')
   }
 
-  #undoLater(ms: Milliseconds, undo: () => void): void {
+  /** Ends a fault after `ms`, or with all faults. Until then, the named program has an outage. */
+  #undoLater(ms: Milliseconds, undo: () => void, name?: string, kind = ''): void {
     const { world } = this.#stage
     const repair = (): void => {
       if (this.#undoActions.delete(repair)) undo()
     }
     this.#undoActions.add(repair)
+    if (name !== undefined) world.faults.addOutage(name, kind, () => this.#undoActions.has(repair))
     world.later(ms, repair)
   }
 }
@@ -247,15 +249,9 @@ function unmetExpectation(stage: Stage, fleet: Fleet, sinceMs: number): [Broken,
       const change = `${missing.key} of revision ${missing.revision}`
       return ['watches are complete', `a watch of ${name} has never reported ${change}`]
     }
-    if ((observedState ?? state) !== state) {
-      return [
-        'observe reports the state',
-        `${name} has last observed ${observedState}, not ${state}`,
-      ]
-    }
-    if ((observedLeader ?? leader) !== leader) {
-      return ['observe reports the state', `${name} has not observed the leader ${leader}`]
-    }
+    const observed = `${observedState ?? state} and the leader ${observedLeader ?? leader}`
+    if (observed !== `${state} and the leader ${leader}`)
+      return ['observe reports the state', `${name} observes ${observed}, not ${state}, ${leader}`]
   }
   return null
 }

@@ -7,8 +7,10 @@ import type { Steps } from 'kontiki/internal/base/steps.js'
 import { MigratingStore } from 'kontiki/internal/key-value'
 import type { Milliseconds } from 'kontiki/internal/raft'
 import type { ApplyContext } from 'kontiki/internal/state-machine'
+import type { ListedResult, Principal, StoreQuery } from 'kontiki/internal/store'
 import { defaultWatch, everyKey, type KeyValue, type StoreMachine } from 'kontiki/internal/store'
 import { textOf } from 'kontiki/internal/store-api'
+import type { HostWorld } from '../sim/index.ts'
 
 export interface RecordedChange {
   /** The number of restores and recoveries before the change. */
@@ -38,9 +40,9 @@ export class History {
   acknowledgedCount = 0
   /** The highest revision up to which any server has compacted its store. */
   compactRevision = 0
-  /** True during a request of the simulated operator. Deletions are then attributed to it. */
-  isOperatorActing = false
-  /** Called after the keys have changed. */
+  /** For each lease, its time to live, and when it was granted or a leader last renewed it. */
+  readonly leases: Map<bigint, { ttlSeconds: number; servedAtMs: Milliseconds }> = new Map()
+  /** Called after each revision, and after a restore or a recovery. */
   onKeysChanged: () => void = () => {}
   /** Called before a change is recorded, with the key's previous record, if it exists. */
   onChange: (before: KeyLifetime | undefined, change: RecordedChange) => void = () => {}
@@ -48,12 +50,16 @@ export class History {
   generation = 0
   /** True after a restore or a recovery, until the first server has loaded the restored data. */
   awaitsRestoredData = false
-  readonly #now: () => Milliseconds
+  readonly #world: HostWorld
   readonly #existingKeys = new Map<string, KeyLifetime>()
   #revision = 1
 
-  constructor(now: () => Milliseconds) {
-    this.#now = now
+  constructor(world: HostWorld) {
+    this.#world = world
+  }
+
+  get(key: string): KeyLifetime | undefined {
+    return this.#existingKeys.get(key)
   }
 
   /** Returns the keys with a prefix that exist now, the oldest first. */
@@ -76,20 +82,30 @@ export class History {
     this.#revision = machine.watches.revision
     this.compactRevision = machine.watches.compactRevision
     for (const life of this.#existingKeys.values())
-      life.end = { atMs: this.#now(), isByOperator: true }
+      life.end = { atMs: this.#world.now, isByOperator: true }
     this.#existingKeys.clear()
     for (const entry of machine.page(everyKey, this.#revision, Infinity)) this.#recordPut(entry)
     this.onKeysChanged()
   }
 
-  /** Records any revisions of this server's store that are not in the history yet. */
-  record({ watches }: StoreMachine): void {
+  recordRenewal(leaseId: bigint): void {
+    Object.assign(this.leases.get(leaseId) ?? {}, { servedAtMs: this.#world.now })
+  }
+
+  /** Records any leases and revisions of this server's store that are not in the history yet. */
+  record(machine: StoreMachine): void {
+    const [{ watches }, servedAtMs] = [machine, this.#world.now]
+    for (const { leaseId, ttlSeconds } of machine.leases())
+      if (!this.leases.has(leaseId)) this.leases.set(leaseId, { ttlSeconds, servedAtMs })
     this.compactRevision = Math.max(this.compactRevision, watches.compactRevision)
     if (watches.revision <= this.#revision) return
     const watch = watches.open({ ...defaultWatch, fromRevision: this.#revision + 1 }, () => {})
-    for (let message = watch.take(); message?.kind === 'changes'; message = watch.take()) {
-      for (const { entry } of message.changes) this.#recordChange(entry)
-      this.onKeysChanged()
+    for (let message = watch.take(); message !== null; message = watch.take()) {
+      const entries = message.kind === 'changes' ? message.changes.map(({ entry }) => entry) : []
+      for (const [at, entry] of entries.entries()) {
+        this.#recordChange(entry)
+        if (entries[at + 1]?.modRevision !== entry.modRevision) this.onKeysChanged()
+      }
     }
     watch.close()
     this.#revision = watches.revision
@@ -106,7 +122,7 @@ export class History {
       return
     }
     const life = this.#existingKeys.get(key) as KeyLifetime
-    life.end = { atMs: this.#now(), isByOperator: this.isOperatorActing }
+    life.end = { atMs: this.#world.now, isByOperator: this.#world.faults.has('operator', 'acts') }
     this.#existingKeys.delete(key)
   }
 
@@ -137,6 +153,13 @@ export class RecordedStore extends MigratingStore {
   override *restoreInSteps(chunks: Iterable<Uint8Array>): Steps<void> {
     yield* super.restoreInSteps(chunks)
     if (this.#history.awaitsRestoredData) this.#history.adoptRestoredData(this)
+  }
+
+  override *answerInSteps(query: StoreQuery, by: Principal): Steps<ListedResult> {
+    const result = yield* super.answerInSteps(query, by)
+    if (query.kind === 'renewLease' && result.kind !== 'error')
+      this.#history.recordRenewal(query.leaseId)
+    return result
   }
 
   override *applyInSteps(bytes: Uint8Array, context: ApplyContext): Steps<Uint8Array> {

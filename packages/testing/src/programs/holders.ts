@@ -10,22 +10,23 @@
  */
 
 import type { Milliseconds } from 'kontiki/internal/raft'
-import type { HeldLock } from 'kontiki/internal/store-api'
+import type { LockHandle } from 'kontiki/internal/store-api'
 import type { ProcessRuntime } from '../simulated-program.ts'
 import type { KeyLifetime } from './history.ts'
-import type { Stage } from './stage.ts'
+import { handOverMs, type Stage } from './stage.ts'
 
 /** The TTL of the programs' locks and leases, before scaling by `options.pace`. */
 export const ttlSeconds = 3
 
-/** The time to notice a lost lock without faults: normally, and during a leader change. */
+/** The time to notice a lost lock without faults. */
 const roundTripMs = 100
-const handOverMs = 1500
 
 /** How long `lock` tries to confirm ownership after its action, before it relies on the clock. */
 const confirmationMs = 1000
 
-interface Holder extends HeldLock {
+const lockOf = (key: string): string => key.slice(0, key.lastIndexOf('/'))
+
+interface Holder extends Omit<LockHandle, 'fencingToken'> {
   readonly name: string
   readonly program: ProcessRuntime
   readonly life: KeyLifetime
@@ -39,11 +40,7 @@ export class Holders {
   readonly #stage: Stage
   readonly #holders = new Set<Holder>()
   /** All tokens that programs have received, by the name of the lock. */
-  readonly #tokensByLock = new Map<
-    string,
-    { readonly token: number; readonly atMs: Milliseconds }[]
-  >()
-  #serverClosedAtMs: Milliseconds = 0
+  readonly #tokensByLock = new Map<string, { token: number; atMs: Milliseconds }[]>()
 
   constructor(stage: Stage) {
     this.#stage = stage
@@ -54,11 +51,18 @@ export class Holders {
     return (this.#tokensByLock.get(name)?.at(-1)?.atMs ?? 0) > ms
   }
 
+  /** Checks that a holder does not count its lease from later than a leader has served it. */
+  extended(host: string, leaseId: bigint, validUntil: Milliseconds): void {
+    const { servedAtMs = 0, ttlSeconds = 0 } = this.#stage.history.leases.get(leaseId) ?? {}
+    const ms = validUntil - (servedAtMs + 1000 * ttlSeconds)
+    this.#stage.check('leases count as served', ms > 0 && `${host} adds ${ms} ms to its lease`)
+  }
+
   /** Notes that a program has a lock. Returns the function to call when its action ends. */
   acquired(
     program: ProcessRuntime,
     name: string,
-    { fencingToken, signal }: HeldLock,
+    { fencingToken, signal, isHeld }: LockHandle,
     askedAtMs: Milliseconds,
     noticeDeadlineMs: Milliseconds = ttlSeconds * 1000 * this.#stage.options.pace,
   ): () => void {
@@ -67,65 +71,63 @@ export class Holders {
     stage.trace(what)
     stage.marks.hit('lock acquired')
     const life = this.#findLockKey(name, fencingToken)
-    if (life === undefined) {
-      stage.fail('one holder', `${what}, which is the revision of no key of that lock`)
-      return () => {}
-    }
+    stage.check('tokens rise', !life && `${what}, which is the revision of no key of that lock`)
+    if (life === undefined) return () => {}
     const tokens = this.#tokensByLock.get(name) ?? []
     // Tokens must rise. A delayed answer may have a lower one, but only if its key is deleted.
     const higher = tokens.find(({ token, atMs }) => {
       return token === fencingToken || (token > fencingToken && (atMs < askedAtMs || !life.end))
     })
-    if (higher !== undefined) stage.fail('fencing tokens rise', `${what}, after ${higher.token}`)
+    stage.check('tokens rise', higher && `${what}, after ${higher.token}`)
     this.#tokensByLock.set(name, [...tokens, { token: fencingToken, atMs: stage.now }])
-    const holder = { name, program, life, noticeDeadlineMs, fencingToken, signal, isOverdue: false }
+    const holder = { name, program, life, noticeDeadlineMs, isHeld, signal, isOverdue: false }
+    const rivals = this.#activeHolders().map((other) => other.life)
+    // A restore can bring back an older key after the program has read the keys.
+    if (!stage.hadRestore(askedAtMs))
+      rivals.push(
+        ...stage.history.existing(name).filter((one) => one.createRevision < fencingToken),
+      )
+    const rival = rivals.find(({ key, leaseId, end }) => lockOf(key) === name && leaseId && !end)
+    if (!life.end && !signal.aborted)
+      stage.check('the oldest key holds', rival && `${what}, beside ${rival.key}`)
     this.#holders.add(holder)
-    const other = this.#activeHolders().find(
-      (one) => one !== holder && one.name === name && !one.life.end,
-    )
-    if (other !== undefined && life.end === null && !signal.aborted) {
-      stage.fail('one holder', `${what}, while ${other.program.process.host} holds it`)
-    }
-    return () => {
-      stage.trace(`${program.process.host} ${signal.aborted ? 'has lost' : 'releases'} ${name}`)
-      this.#holders.delete(holder)
-    }
+    return () => this.#release(holder, askedAtMs)
+  }
+
+  #release(holder: Holder, askedAtMs: Milliseconds): void {
+    const [stage, { name, life, signal, isHeld, program }] = [this.#stage, holder]
+    const what = `${program.process.host} ${signal.aborted ? 'has lost' : 'releases'} ${name}`
+    stage.trace(what)
+    this.#holders.delete(holder)
+    const lives = stage.history.keyLifetimes.filter(({ leaseId }) => leaseId === life.leaseId)
+    const isQuiet = stage.isBeforeFaults || !stage.hadOutage(program.process.host, askedAtMs)
+    if (signal.reason?.code === 'CLOSED') stage.marks.hit('holder closed its store')
+    else if (isQuiet && !lives.some(({ end }) => end?.isByOperator))
+      stage.check('losses have a cause', signal.aborted && `${what} without a fault`)
+    // Ask only sometimes, because `lock` must also notice an expiry without `isHeld`.
+    if (life.end?.isByOperator === false && stage.random.chance(0.5))
+      stage.check('losses are noticed', isHeld() && `${what}, which isHeld beyond its lease`)
+    stage.world.later(handOverMs * stage.options.pace, () => {
+      if (stage.isBeforeFaults) stage.check('locks are released', !life.end && `${what} in vain`)
+    })
   }
 
   /**
    * Records the end of a `lock` action. Returns a function that checks that `lock` reported every
    * loss of the lock that it had to report, and no loss without a cause.
    */
-  ended(names: readonly string[], fencingToken: number): (isReportedLost: boolean) => void {
+  ended(names: readonly string[], token: number): (isLost: boolean) => void {
     const stage = this.#stage
     const endedAtMs = stage.now
-    const lives = names.flatMap((name) => this.#findLockKey(name, fencingToken) ?? [])
+    const lives = names.flatMap((name) => this.#findLockKey(name, token) ?? [])
     // Copy the records, because a restore can bring a key back before `lock` resolves.
     const lost = lives.map((life) => ({ ...life })).find(({ end }) => end !== null)
-    return (isReportedLost) => {
-      if (isReportedLost) {
-        stage.marks.hit('loss of a lock reported to its caller')
-        if (!stage.isBeforeFaults || lives.some(({ end }) => end?.isByOperator)) return
-        stage.fail('promises are kept', `${names} is reported lost without a fault`)
-      } else if (lost?.end && (!lost.end.isByOperator || stage.now < endedAtMs + confirmationMs)) {
-        stage.fail('one holder', `a lock has resolved, although ${lost.key} ended in its action`)
-      }
-    }
-  }
-
-  /** Records that a program closes. The returned callback checks that its locks were released. */
-  closing(program: ProcessRuntime): () => void {
-    const stage = this.#stage
-    const held = this.#activeHolders().filter((holder) => holder.program === program)
-    if (stage.world.server(program.process.host) !== undefined) this.#serverClosedAtMs = stage.now
-    if (held.length > 0) stage.marks.hit('holder closed its store')
-    return () => {
-      stage.world.later(handOverMs * stage.options.pace, () => {
-        const left = held.find(({ life }) => life.end === null)
-        if (left === undefined || !stage.isBeforeFaults) return
-        const detail = `${program.process.host} has closed its store, but still has ${left.name}`
-        stage.fail('close releases locks', detail)
-      })
+    return (isLost) => {
+      if (isLost) stage.marks.hit('loss of a lock reported to its caller')
+      if (stage.isBeforeFaults && !lives.some(({ end }) => end?.isByOperator))
+        stage.check('losses have a cause', isLost && `${names} is reported lost without a fault`)
+      if (lost?.end && (!lost.end.isByOperator || stage.now < endedAtMs + confirmationMs))
+        stage.check('losses are noticed', !isLost && `a lock resolves after the end of ${lost.key}`)
     }
   }
 
@@ -133,27 +135,26 @@ export class Holders {
   check(): void {
     const stage = this.#stage
     const { pace } = stage.options
-    const faultFreeDeadlineMs =
-      stage.now < this.#serverClosedAtMs + handOverMs * pace ? handOverMs : roundTripMs
     for (const holder of this.#activeHolders()) {
       const { life, program, name } = holder
       if (life.end === null) continue
       const { isPaused, host } = program.process
       if (isPaused) stage.marks.hit('holder was paused when its key ended')
       const goneMs = stage.now - life.end.atMs
-      const delayMs = stage.isBeforeFaults ? faultFreeDeadlineMs * pace : holder.noticeDeadlineMs
+      const calmMs = stage.hadOutage(host, life.end.atMs) ? handOverMs : roundTripMs
+      const delayMs = stage.isBeforeFaults ? calmMs * pace : holder.noticeDeadlineMs
       const wasOverdue = holder.isOverdue
       holder.isOverdue = !isPaused && goneMs > (life.end.isByOperator ? delayMs : 0)
-      if (!wasOverdue || !holder.isOverdue) continue
       const how = life.end.isByOperator ? 'the operator deleted its key' : 'its lease ended'
-      stage.fail('one holder', `${host} holds ${name} ${Math.round(goneMs)} ms after ${how}`)
+      const what = `${host} holds ${name} ${Math.round(goneMs)} ms after ${how}`
+      if (!isPaused) stage.check('losses are noticed', wasOverdue && holder.isOverdue && what)
     }
   }
 
   /** Finds a lock's key by its token. Compares the exact name: nested locks can share a token. */
   #findLockKey(name: string, fencingToken: number): KeyLifetime | undefined {
     return this.#stage.history.keyLifetimes.findLast(({ key, createRevision }) => {
-      return createRevision === fencingToken && key.slice(0, key.lastIndexOf('/')) === name
+      return createRevision === fencingToken && lockOf(key) === name
     })
   }
 

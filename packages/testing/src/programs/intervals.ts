@@ -75,7 +75,7 @@ export class Intervals {
   /** Checks a starting run, and returns a callback for its end. `every` was called at `sinceMs`. */
   checkRunStart(
     program: ProcessRuntime,
-    { time, fencingToken: token, signal }: Slot,
+    { time, fencingToken: token, signal, isHeld }: Slot,
     sinceMs: Milliseconds,
   ): () => void {
     const stage = this.#stage
@@ -85,14 +85,16 @@ export class Intervals {
     stage.marks.hit('interval ran')
     const record = stage.history.changes.findLast(({ revision }) => revision === token)
     const generation = record?.generation ?? Number.NaN
+    const isRecorded = record?.key === recordKey && parseRecordedTime(`${record.value}`) === timeMs
+    if (!stage.hadRestore(sinceMs))
+      stage.check('slots run once', !isRecorded && `${what}, unrecorded`)
+    stage.check('slots run once', stage.now < timeMs && `${what}, before its time`)
     for (const run of this.#runs) {
       const isEarlier = (run.generation - generation || run.timeMs - timeMs) < 0
       // An interval may run again after a restore, which can lose the record of the last runs.
-      if (run.generation === generation && run.timeMs === timeMs) {
-        stage.fail('one run in each interval', `${what}, after a run with the token ${run.token}`)
-      } else if (isEarlier && run.token >= token) {
-        stage.fail('fencing tokens rise', `${what}, after ${run.token}`)
-      }
+      if (run.generation === generation)
+        stage.check('slots run once', run.timeMs === timeMs && `${what}, as did ${run.token}`)
+      if (isEarlier) stage.check('tokens rise', run.token >= token && `${what}, after ${run.token}`)
     }
     const run = { timeMs, token, generation, endMs: Infinity }
     this.#runs.push(run)
@@ -100,7 +102,7 @@ export class Intervals {
     for (let ms = timeMs - this.#intervalMs; ms > afterMs; ms -= this.#intervalMs) {
       this.#skippedIntervals.push(ms)
     }
-    const lock = { fencingToken: this.#lastAttempts.get(program)?.lockToken ?? 0, signal }
+    const lock = { fencingToken: this.#lastAttempts.get(program)?.lockToken ?? 0, signal, isHeld }
     const released = this.#holders.acquired(program, recordKey, lock, sinceMs, lockTtlMs)
     return () => {
       run.endMs = stage.now
@@ -111,14 +113,10 @@ export class Intervals {
   checkReportedError(program: ProcessRuntime, error: unknown): void {
     this.#stage.trace(`${program.process.host} reports of its task: ${String(error)}`)
     this.#stage.marks.hit('interval reported an error')
-    if (isOwnFailure(error, program)) return
-    if (!(error instanceof MissedRunsError)) {
-      this.#stage.fail('one run in each interval', `a task has failed with ${String(error)}`)
-      return
-    }
-    for (let at = 0; at < error.count; at++) {
-      this.#excusedIntervals.add(error.first.getTime() + at * this.#intervalMs)
-    }
+    if (error instanceof MissedRunsError) {
+      for (let at = 0; at < error.count; at++)
+        this.#excusedIntervals.add(error.first.getTime() + at * this.#intervalMs)
+    } else this.#stage.check('slots run once', !isOwnFailure(error, program) && `a task: ${error}`)
   }
 
   /** Notes that a program closes or has crashed. */

@@ -5,7 +5,6 @@
  */
 import type { Milliseconds } from 'kontiki/internal/raft'
 import { type JobRun, QueueKeys, textOf } from 'kontiki/internal/store-api'
-import type { RecordedChange } from './history.ts'
 import type { Stage } from './stage.ts'
 
 export const queueName = 'jobs'
@@ -32,6 +31,8 @@ export interface AttemptRecord {
   readonly id: string
   readonly serial: number
   readonly token: number
+  /** False unless the handler has returned a valid result, and has seen no abort. */
+  readonly hasSucceeded: boolean
 }
 
 export class Jobs {
@@ -52,7 +53,9 @@ export class Jobs {
   readonly #committedSerials = new Set<number>()
   /** For each job and attempt, a test whether it may start again. */
   readonly #attemptStarts = new Map<string, (() => boolean)[]>()
-  #checkedChangeCount = 0
+  /** By job id: the key of the worker that claimed it last, and the latest attempt. */
+  readonly #workerKeys = new Map<string, string>()
+  readonly #runs = new Map<string, JobRun>()
   #generation = 0
   /** The last revision before a restore or a recovery. */
   #revisionBeforeRestore = 0
@@ -73,11 +76,11 @@ export class Jobs {
     const { id, attempt, fencingToken: token } = run
     const what = `${host} starts attempt ${attempt} at the job ${id} with the token ${token}`
     stage.trace(what)
-    if (stage.now < dueMs) stage.fail('jobs start as allowed', `${what}, before ${dueMs} ms`)
-    if (attempt > attemptsMax)
-      stage.fail('jobs start as allowed', `${what}, of ${attemptsMax} attempts`)
+    stage.check('starts are allowed', stage.now < dueMs && `${what}, before ${dueMs} ms`)
+    stage.check('starts are allowed', attempt > attemptsMax && `${what}, of ${attemptsMax}`)
     // A restore or a recovery can lose the last attempts.
     if (token <= this.#revisionBeforeRestore) return
+    if (token >= (this.#claimRevisions.get(id) ?? Infinity)) this.#runs.set(id, run)
     const key = prefixOf('jobs') + id
     const life = stage.history.keyLifetimes.findLast(
       (one) => one.key === key && one.createRevision <= token,
@@ -86,33 +89,24 @@ export class Jobs {
     const starts = this.#attemptStarts.get(job) ?? []
     const wasStopped = starts[attempt]
     if (wasStopped?.() === true) stage.marks.hit('job returned by a worker that stops')
-    else if (wasStopped) stage.fail('jobs start as allowed', `${what}, for the second time`)
+    else stage.check('starts are allowed', wasStopped && `${what}, for the second time`)
     starts[attempt] = isStopped
     this.#attemptStarts.set(job, starts)
   }
 
-  /** Checks the new revisions of the history. */
+  /** Checks the latest revision of the history, or adopts restored data. */
   check(): void {
     const { changes, generation } = this.#stage.history
-    while (this.#checkedChangeCount < changes.length) {
-      const { revision } = changes[this.#checkedChangeCount] as RecordedChange
-      const together = changes
-        .slice(this.#checkedChangeCount)
-        .filter((one) => one.revision === revision)
-      this.#checkedChangeCount += together.length
-      this.#checkRevision(revision, new Map(together.map(({ key, value }) => [key, value])))
+    const revision = changes.at(-1)?.revision ?? 0
+    if (generation === this.#generation) {
+      const latest = changes.slice(changes.findLastIndex((one) => one.revision !== revision) + 1)
+      this.#checkRevision(revision, new Map(latest.map(({ key, value }) => [key, value])))
+      return
     }
-    if (generation === this.#generation) return
     this.#generation = generation
-    this.#revisionBeforeRestore = changes.at(-1)?.revision ?? 0
-    for (const known of [
-      this.#openSerials,
-      this.#claimRevisions,
-      this.#committedSerials,
-      this.#replacedIds,
-      this.#attemptStarts,
-    ])
-      known.clear()
+    this.#revisionBeforeRestore = revision
+    for (const byId of [this.#openSerials, this.#claimRevisions, this.#replacedIds]) byId.clear()
+    for (const known of [this.#committedSerials, this.#attemptStarts, this.#runs]) known.clear()
     this.isPaused = false
     for (const { key, value, modRevision } of this.#stage.history.existing(queueKeys.root)) {
       this.#apply(key, value, modRevision)
@@ -128,41 +122,67 @@ export class Jobs {
     for (const receipt of receipts) {
       const problem = this.#problemOf(receipt, changes)
       const what = `revision ${revision} commits the changes ${JSON.stringify(receipt)}`
-      if (problem !== null) stage.fail('exactly once', `${what}, ${problem}`)
+      stage.check('jobs commit once', problem && `${what}, ${problem}`)
       this.#committedSerials.add(receipt.serial)
       stage.marks.hit('job done')
     }
     for (const [key, value] of changes) {
       const id = jobIdOf(key, 'jobs') ?? jobIdOf(key, 'done')
-      const fail = (problem: string): void => {
-        stage.fail('no job is lost', `in revision ${revision}, the job ${id} ${problem}`)
-      }
       if (id === null) continue
+      const check = (problem: string | false): void => {
+        stage.check('jobs are kept', problem && `in revision ${revision}, the job ${id} ${problem}`)
+      }
       const hasReceipt = receipts.some((receipt) => receipt.id === id)
-      if (jobIdOf(key, 'done') !== null) {
-        if (value !== null && !hasReceipt) fail('is done without its changes')
-      } else if (value !== null) {
+      if (jobIdOf(key, 'done') !== null) check(!!value && !hasReceipt && 'is done without changes')
+      else if (value !== null) {
         const { serial, replace }: JobInput = read(key).input
         const isOrdered = read(orderKey) === serial
         const isOther = (this.#openSerials.get(id) ?? serial) !== serial
-        if (isOther && !(replace && isOrdered)) fail('is replaced by another one')
-        // Skip this check after a recovery, which can apply jobs that the history has not recorded.
-        if (isOrdered === this.storedSerials.has(serial) && this.#generation === 0) {
-          fail(isOrdered ? 'is added twice' : 'is added without its changes')
-        }
-        this.storedSerials.add(serial)
+        check(isOther && !(replace && isOrdered) && 'is replaced by another one')
+        if (!stage.hadRestore(0))
+          check(isOrdered && this.storedSerials.has(serial) && 'is added twice')
+        check(!isOrdered && !this.storedSerials.has(serial) && 'is added without its changes')
+        check(/hopeless|cannot be stored/.test(read(key).error) && 'waits after a permanent error')
       } else if (changes.get(prefixOf('failed') + id)) {
         const { attempt, input, error } = read(prefixOf('failed') + id)
-        if (input.serial !== this.#openSerials.get(id)) fail('fails with a replaced input')
-        if (attempt < attemptsMax && input.kind !== 'is hopeless') fail(`fails too early: ${error}`)
-      } else if (!hasReceipt && !this.#mayBeDeleted(id)) fail('is deleted')
+        check(input.serial !== this.#openSerials.get(id) && 'fails with a replaced input')
+        check(attempt < attemptsMax && input.kind !== 'is hopeless' && `fails too early: ${error}`)
+      } else check(!hasReceipt && !this.#mayBeDeleted(id) && 'is deleted')
     }
     for (const [key, value] of changes) {
       const id = jobIdOf(key, 'running')
-      if (id === null || !isNewClaim(value) || !(this.isPaused || this.#isClaimed(id))) continue
-      stage.fail('jobs start as allowed', `revision ${revision} claims ${id}, paused or running`)
+      const problem = id && this.#problemOfClaim(id, value)
+      if (id) stage.check('claims are allowed', problem && `revision ${revision}: ${id} ${problem}`)
     }
     for (const [key, value] of changes) this.#apply(key, value, revision)
+    if ([...changes.keys()].some((key) => key.startsWith(queueKeys.root))) this.#checkStates()
+  }
+
+  /** Checks that each unfinished job is either waiting or running, and is not also finished. */
+  #checkStates(): void {
+    const placed = this.#stage.history.existing(queueKeys.root).flatMap(({ key }) => {
+      const [, state, id = ''] = /\/(waiting|running|done|failed)\/(?:.*\/)?(.*)/.exec(key) ?? []
+      return state === 'waiting' || state === 'running' || this.#openSerials.has(id) ? [id] : []
+    })
+    const [found, open] = [placed, [...this.#openSerials.keys()]].map((ids) => `[${ids.sort()}]`)
+    this.#stage.check('jobs have one state', found !== open && `${open} have states as ${found}`)
+  }
+
+  #problemOfClaim(id: string, claim: string | null): string | false {
+    const { history, now } = this.#stage
+    if (claim === null) {
+      const isOwned = this.#hasLivingWorker(id) && !this.pendingCancels.get(id)
+      return isOwned && this.#runs.get(id)?.isHeld() === true && 'is taken from a living worker'
+    }
+    if (!isNewClaim(claim)) return false
+    if (this.isPaused || this.#isClaimed(id)) return 'is claimed while paused or running'
+    if (!history.get(workerKeyOf(claim))) return 'is claimed by a worker without a lease'
+    const dueMs = /fails until (\d+)/.exec(history.get(prefixOf('jobs') + id)?.value ?? '')?.[1]
+    return now < Number(dueMs) && `is claimed before its backoff ends at ${dueMs} ms`
+  }
+
+  #hasLivingWorker(id: string): boolean {
+    return this.#stage.history.get(this.#workerKeys.get(id) ?? '') !== undefined
   }
 
   #isClaimed(id: string): boolean {
@@ -174,9 +194,11 @@ export class Jobs {
   }
 
   #problemOf(
-    { id, serial, token }: AttemptRecord,
+    { id, serial, token, hasSucceeded }: AttemptRecord,
     changes: ReadonlyMap<string, string | null>,
   ): string | null {
+    if (!hasSucceeded) return 'of an attempt that has failed or given up'
+    if (!this.#hasLivingWorker(id)) return 'of a worker without a lease'
     if (this.#committedSerials.has(serial)) return 'of a job that is done already'
     if (token < (this.#claimRevisions.get(id) ?? Infinity))
       return 'of an attempt that has lost its job'
@@ -191,10 +213,15 @@ export class Jobs {
 
   #apply(key: string, value: string | null, revision: number): void {
     const [open, claimed] = [jobIdOf(key, 'jobs'), jobIdOf(key, 'running')]
+    // A recovery can apply jobs that the history has not recorded, so this includes failed ones.
+    const serial = value && (open ?? jobIdOf(key, 'failed')) && JSON.parse(value).input.serial
+    if (serial) this.storedSerials.add(serial)
     if (open !== null && value === null) this.#openSerials.delete(open)
-    else if (open !== null) this.#openSerials.set(open, JSON.parse(value as string).input.serial)
+    else if (open !== null) this.#openSerials.set(open, serial)
     if (key === pausedKey) this.isPaused = value !== null
     if (claimed === null) return
+    if (value === null) this.#runs.delete(claimed)
+    else this.#workerKeys.set(claimed, workerKeyOf(value))
     if (value === null || isNewClaim(value)) {
       this.#claimRevisions.set(claimed, value === null ? Infinity : revision)
       this.#replacedIds.delete(claimed)
@@ -211,7 +238,9 @@ function isNewClaim(value: string | null): boolean {
   return value?.endsWith('+"') === true
 }
 
-function jobIdOf(key: string, folder: 'jobs' | 'running' | 'done'): string | null {
+const workerKeyOf = (claim: string): string => prefixOf('workers') + claim.slice(1).split('/')[0]
+
+function jobIdOf(key: string, folder: 'jobs' | 'running' | 'done' | 'failed'): string | null {
   if (!key.startsWith(queueKeys.root)) return null
   const prefix = prefixOf(folder)
   return key.startsWith(prefix) ? key.slice(prefix.length) : null

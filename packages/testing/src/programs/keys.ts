@@ -1,7 +1,7 @@
 /** Checks counters, keys that expire, and `putIfAbsent` against the history. */
 import type { Milliseconds } from 'kontiki/internal/raft'
 import type { Store } from 'kontiki/internal/store-api'
-import type { KeyLifetime } from './history.ts'
+import type { KeyLifetime, RecordedChange } from './history.ts'
 import type { Stage } from './stage.ts'
 
 const expiringPrefix = 'expiring/'
@@ -13,6 +13,8 @@ interface ExpiringPut {
   readonly earliestEndMs: Milliseconds
   latestEndMs: Milliseconds
   wasStored: boolean
+  /** Whether the call has failed with the outcome `notApplied`. */
+  isRefused?: boolean
 }
 
 export class Keys {
@@ -23,7 +25,6 @@ export class Keys {
   readonly #callsByCounter = new Map<string, number>()
   /** All counter results so far, each with its key and generation, to detect duplicates. */
   readonly #counterResults = new Set<string>()
-  #latestCount: { key: string; count: number; generation: number } | null = null
 
   constructor(stage: Stage) {
     this.#stage = stage
@@ -34,59 +35,58 @@ export class Keys {
   async incrementCounter(store: Store, how: 'increment' | 'update'): Promise<void> {
     const stage = this.#stage
     const key = `counters/${how}`
-    const { generation } = stage.history
-    const current = (): number => Number(stage.history.existing(key)[0]?.value ?? 0)
-    const before = current()
+    const [askedAtMs, before] = [stage.now, this.#countOf(key)]
     this.#callsByCounter.set(key, (this.#callsByCounter.get(key) ?? 0) + 1)
     const count = await (how === 'increment'
       ? store.increment(key)
       : store.typed<number>('').update(key, (stored = 0) => stored + 1))
-    if (generation !== stage.history.generation) return
-    const name = `${count} from ${how}`
-    if (this.#counterResults.has(`${name} in ${generation}`)) {
-      stage.fail('exactly once', `two calls have received ${name}`)
-    } else if (count <= before || count > current()) {
-      stage.fail('linearizability', `${name}, while the key went from ${before} to ${current()}`)
-    } else if (count > (this.#callsByCounter.get(key) ?? 0)) {
-      stage.fail('exactly once', `${name} is more than the number of calls`)
-    }
-    this.#counterResults.add(`${name} in ${generation}`)
-    this.#latestCount = { key, count, generation }
+    if (stage.hadRestore(askedAtMs)) return
+    this.checkUnique(how, count)
+    const most = Math.min(this.#countOf(key), this.#callsByCounter.get(key) ?? 0)
+    const what = `${how} returns ${count}, not ${before + 1} to ${most}`
+    stage.check('outcomes are true', (count <= before || count > most) && what)
   }
 
-  /** Reads the counter that was raised last, and checks that the read includes that write. */
-  async readCounter(store: Store): Promise<void> {
-    if (this.#latestCount === null) return
-    const { key, count, generation } = this.#latestCount
+  checkUnique(call: string, count: number): void {
+    const what = `${count} from ${call} in generation ${this.#stage.history.generation}`
+    this.#stage.check('counts are unique', this.#counterResults.has(what) && `twice ${what}`)
+    this.#counterResults.add(what)
+  }
+
+  /** Reads a counter, and checks that the read includes all writes that any server had applied. */
+  async readCounter(store: Store, key: string): Promise<void> {
+    const [askedAtMs, least] = [this.#stage.now, this.#countOf(key)]
     const found = Number((await store.get(key))?.value ?? 0)
-    if (found >= count || generation !== this.#stage.history.generation) return
-    this.#stage.fail('linearizability', `a read of ${key} finds ${found}, after ${count}`)
+    if (this.#stage.hadRestore(askedAtMs)) return
+    this.#stage.check('reads are current', found < least && `${key} is ${found}, after ${least}`)
   }
 
   /** Puts a key with a time to live, always or only if the key is absent. */
   async putExpiring(store: Store, ifAbsent: boolean): Promise<void> {
     const stage = this.#stage
-    const { history } = stage
-    const { generation } = history
     const key = this.#drawKey()
     const ttlMs = Math.ceil(stage.drawMs(50, 3000))
     const value = this.#expiringPuts.size
     // Round down, as the leader does when it computes the expiry time.
     const earliestEndMs = Math.floor(stage.now) + ttlMs
-    const put = { ifAbsent, earliestEndMs, latestEndMs: Infinity, wasStored: false }
+    const put: ExpiringPut = { ifAbsent, earliestEndMs, latestEndMs: Infinity, wasStored: false }
     this.#expiringPuts.set(String(value), put)
     const [askedAtMs, settings] = [stage.now, { ttl: `${ttlMs}ms` }]
-    const isStored = await (ifAbsent
-      ? store.putIfAbsent(key, value, settings)
-      : store.put(key, value, settings).then(() => true))
+    const call = store[ifAbsent ? 'putIfAbsent' : 'put'](key, value, settings)
+    const isStored = await call.then(Boolean, (error) => {
+      put.isRefused = error.outcome === 'notApplied'
+      if (put.isRefused)
+        stage.check('outcomes are true', put.wasStored && `${key} is put: ${error}`)
+      throw error
+    })
     put.latestEndMs = stage.now + ttlMs
-    if (generation !== history.generation) return
-    const hasExisted = history.keyLifetimes.some((life) => {
+    if (stage.hadRestore(askedAtMs)) return
+    const hasExisted = stage.history.keyLifetimes.some((life) => {
       return life.key === key && (life.end?.atMs ?? Infinity) >= askedAtMs
     })
-    if (isStored === put.wasStored && hasExisted) return
+    const isWrong = isStored !== put.wasStored || !hasExisted
     const found = hasExisted ? `the value was ${put.wasStored ? '' : 'not '}stored` : 'it is absent'
-    stage.fail('linearizability', `a put of ${key} reports ${isStored}, but ${found}`)
+    stage.check('outcomes are true', isWrong && `a put of ${key} reports ${isStored}, but ${found}`)
   }
 
   /** Reads a random key with a TTL, and checks that an expired key is not returned. */
@@ -97,8 +97,8 @@ export class Keys {
     // Until key expiry is activated, a TTL uses a lease, which each new leader extends.
     if (entry === null || entry.leaseId !== 0n) return
     const lateMs = askedAtMs - (this.#expiringPuts.get(String(entry.value))?.latestEndMs ?? 0)
-    if (lateMs <= this.#clockErrorMs) return
-    stage.fail('leases last', `${entry.key} exists ${Math.round(lateMs)} ms after its time`)
+    const what = `${entry.key} exists ${Math.round(lateMs)} ms after its time`
+    stage.check('keys expire on time', lateMs > this.#clockErrorMs && what)
   }
 
   /** Any key with a TTL that still exists. None may remain after the programs stop writing. */
@@ -108,29 +108,31 @@ export class Keys {
 
   /** The tolerated error of expiry times: the time that a member needs to correct a wrong clock. */
   get #clockErrorMs(): Milliseconds {
-    return this.#stage.options.hasWrongClock ? 1000 : 0
+    return this.#stage.world.faults.has('clocks', 'jump', 0) ? 1000 : 0
+  }
+
+  #countOf(key: string): number {
+    return Number(this.#stage.history.get(key)?.value ?? 0)
   }
 
   #drawKey(): string {
     return expiringPrefix + this.#stage.random.pick(['a', 'b'])
   }
 
-  #checkChange(
-    before: KeyLifetime | undefined,
-    { key, value }: { key: string; value: string | null },
-  ) {
+  #checkChange(before: KeyLifetime | undefined, { key, value }: RecordedChange): void {
     if (!key.startsWith(expiringPrefix)) return
     const stage = this.#stage
     if (value !== null) {
       const put = this.#expiringPuts.get(value) as ExpiringPut
+      stage.check('outcomes are true', put.isRefused && `a refused put has changed ${key}`)
+      if (put.ifAbsent) stage.check('outcomes are true', before && `putIfAbsent replaces ${key}`)
       put.wasStored = true
-      if (put.ifAbsent && before) stage.fail('linearizability', `putIfAbsent has replaced ${key}`)
       return
     }
     const { leaseId, value: ended } = before as KeyLifetime
     if (leaseId === 0n) stage.marks.hit('key of a program expired')
     const earlyMs = (this.#expiringPuts.get(ended) as ExpiringPut).earliestEndMs - stage.now
-    if (earlyMs > this.#clockErrorMs)
-      stage.fail('leases last', `${key} has ended ${Math.round(earlyMs)} ms early`)
+    const what = `${key} has ended ${Math.round(earlyMs)} ms early`
+    stage.check('keys expire on time', earlyMs > this.#clockErrorMs && what)
   }
 }

@@ -106,6 +106,8 @@ export class Members implements Workload {
   ended(server: WorldServer, kind: CrashKind): void {
     this.running.get(server)?.server.crash(kind)
     this.running.delete(server)
+    // The end of a server affects the others even if it is no member afterwards.
+    this.#stage.world.faults.addOutage('cluster', 'stop')
   }
 
   warned(_: WorldServer, code: string): void {
@@ -128,6 +130,7 @@ export class Members implements Workload {
       // majority yet, and a sole voter, which `kontiki recover` may have left during the sleep.
       if (clock?.aheadMs == null || voters.length === 1) continue
       server.aheadMs = random.pick([-2, 0, 2]) * 3_600_000
+      world.faults.addOutage('clocks', 'jump')
       stage.trace(`the clock of ${server.id} is ${server.aheadMs} ms ahead`)
     }
   }

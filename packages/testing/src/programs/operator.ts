@@ -9,18 +9,13 @@ import type { SnapshotStore } from 'kontiki/internal/ports'
 import type { SnapshotPoint } from 'kontiki/internal/raft'
 import { jsonCodec } from 'kontiki/internal/state-machine'
 import type { SegmentedLog } from 'kontiki/internal/storage'
-import { Store, StoreError } from 'kontiki/internal/store-api'
-import {
-  DirectoryTools,
-  Operator,
-  type Script,
-  type Workload,
-  type WorldServer,
-} from '../sim/index.ts'
+import { Store } from 'kontiki/internal/store-api'
+import type { Script, Workload, WorldServer } from '../sim/index.ts'
+import { DirectoryTools, Operator } from '../sim/index.ts'
 import type { SimulatedConnection } from '../simulated-program.ts'
 import { taskName } from './intervals.ts'
 import { prefixOf } from './jobs.ts'
-import { ignoreOutage } from './outages.ts'
+import { tolerate } from './outages.ts'
 import { electionName, lockName } from './program.ts'
 import type { Stage } from './stage.ts'
 import { dataPrefix } from './watches.ts'
@@ -58,8 +53,8 @@ export class OperatorActions implements Workload {
   heal(): void {
     const { world, options } = this.#stage
     if (options.disaster !== 'restore') return
-    for (const { running, isDamaged } of world.servers) {
-      if (running !== null && !isDamaged)
+    for (const { running, name } of world.servers) {
+      if (running !== null && !world.faults.mayHaveLostData(name))
         this.#backup ??= latestSnapshot(running.parts.data.snapshots)
     }
   }
@@ -76,6 +71,7 @@ export class OperatorActions implements Workload {
     left.lagMs = 0
     // Turn off the Raft checkers: their records do not apply to the new cluster.
     world.checkers = null
+    world.faults.addOutage('cluster', 'restore', () => stage.history.generation === 0)
     wanted.clear()
     for (const server of world.servers) server.crash(random.pick(['kill', 'power']))
     yield* stage.finish(
@@ -100,9 +96,14 @@ export class OperatorActions implements Workload {
     for (;;) {
       await stage.sleep(stage.drawMs(100, 4000))
       if (stage.isSettling) return
-      stage.history.isOperatorActing = true
-      await this.#makeRandomChange(connection).catch(ignoreOutage)
-      stage.history.isOperatorActing = false
+      let isActing = true
+      stage.world.faults.addOutage('operator', 'acts', () => isActing)
+      const change = this.#makeRandomChange(connection).catch((error) => {
+        // The lease can end before its revocation arrives.
+        if (error.code !== 'leaseNotFound') throw error
+      })
+      await tolerate(stage, 'admin', change)
+      isActing = false
     }
   }
 
@@ -118,12 +119,12 @@ export class OperatorActions implements Workload {
     for (;;) {
       await stage.sleep(stage.drawMs(1000, 8000))
       if (!stage.world.isHealed) {
-        await fill().catch((error) => {
-          if (!(error instanceof StoreError && error.code === 'noSpace')) ignoreOutage(error)
-        })
+        await tolerate(stage, 'filler', fill())
+        const isFull = (): boolean => stage.history.get(`${fillerPrefix}0`) !== undefined
+        stage.world.faults.addOutage('cluster', 'full store', isFull)
         await stage.sleep(stage.drawMs(0, 5000))
       }
-      await store.delete({ prefix: fillerPrefix }).catch(ignoreOutage)
+      await tolerate(stage, 'filler', store.delete({ prefix: fillerPrefix }))
     }
   }
 

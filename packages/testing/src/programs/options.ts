@@ -45,7 +45,7 @@ export function drawOptions(random: Random, overrides: Overrides, hasSql: boolea
   const isPlain = setup === 'plain'
   const servers = overrides.servers ?? random.pick(isPlain ? [1, 3, 3, 3, 5] : [3])
   const kind = setup === 'discovery' ? setup : 'onDisk'
-  const hosts = drawHostOptions(random, kind, { servers, faults: null })
+  const hosts = drawHostOptions(random.fork('hosts'), kind, { servers, faults: null })
   const pace = isPlain ? random.pick([1, 1, 10]) : 1
   // The fault phase gets only a share of the time. The later phases use the remainder.
   const durationMs = overrides.safetyMs * pace * (isPlain ? 0.7 : 0.5)

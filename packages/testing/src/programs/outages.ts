@@ -1,28 +1,34 @@
-/** The errors with which a call may fail during a fault, or after a close. */
-import { SqlError } from '@kontiki/sqlite'
+/** Decides whether the record of faults explains the error of a call. */
 import { KontikiError } from 'kontiki/internal/client'
-import { StoreError } from 'kontiki/internal/store-api'
 import { EmbeddedServer } from '../simulated-member.ts'
 import type { ProcessRuntime } from '../simulated-program.ts'
+import { checking } from './rules.ts'
+import type { Stage } from './stage.ts'
 
-const storeOutageCodes = /^(leaseNotFound|compacted)$/
-const sqlOutageCodes = /^(TIMEOUT|CLOSED|CONFLICT|NOT_ACTIVE)$/
-const clusterOutageCodes =
-  /^(TIMEOUT|ABORTED|CLOSED|SESSION_EXPIRED|UNREACHABLE|NOT_ACTIVE|DISK_FULL)$/
+const outageCodes = /^(TIMEOUT|ABORTED|CLOSED|DISK_FULL|CONFLICT|NOT_ACTIVE|leaseNotFound)$/
 
-export function isOutage(error: unknown): boolean {
-  if (error instanceof StoreError) return storeOutageCodes.test(error.code)
-  if (error instanceof SqlError) return sqlOutageCodes.test(error.code)
-  return error instanceof KontikiError && clusterOutageCodes.test(error.code)
+/** Whether a fault explains the error of a call that the named program has made at `sinceMs`. */
+export function isExplained(stage: Stage, name: string, sinceMs: number, error: unknown): boolean {
+  const { code = '' } = error as { readonly code?: string }
+  if (code === 'noSpace') stage.marks.hit('call refused by a full store')
+  if (code === 'noSpace') return stage.options.smallQuotaBytes !== null
+  if (code === 'compacted') return stage.history.compactRevision > 0
+  // No run outlasts a session, but a new cluster has none of the earlier sessions.
+  if (code === 'SESSION_EXPIRED') return stage.hadRestore(0)
+  return outageCodes.test(code) && stage.hadOutage(name, sinceMs)
+}
+
+/** Awaits a call that a program has just made. Resolves with false after an explained error. */
+export function tolerate(stage: Stage, name: string, call: Promise<unknown>): Promise<boolean> {
+  const { now } = stage
+  return call.then(
+    () => stage.hadOutage(name, now) || checking('errors have a cause'),
+    (error) => !isExplained(stage, name, now, error) && Promise.reject(error),
+  )
 }
 
 /** Whether the error is `SERVER_FAILED`, and the program's own server has really failed. */
 export function isOwnFailure(error: unknown, program: ProcessRuntime): boolean {
   const hasFailed = program instanceof EmbeddedServer && program.host.failure !== null
   return hasFailed && error instanceof KontikiError && error.code === 'SERVER_FAILED'
-}
-
-/** For `catch`: throws all errors except those of an outage. */
-export function ignoreOutage(error: unknown): void {
-  if (!isOutage(error)) throw error
 }

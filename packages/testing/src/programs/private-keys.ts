@@ -182,13 +182,11 @@ export async function usePrivateKeys(
   store: Store,
   sequence: CallSequence = stage.random.pick(callSequences),
 ): Promise<void> {
-  const { history, random } = stage
-  const { generation } = history
+  const { history, random, now } = stage
   const name = `private-${random.uint32()}`
   const expect: Expect = (what, found, expected) => {
-    // A restore or a recovery can undo the earlier calls.
-    if (isDeepStrictEqual(found, expected) || history.generation !== generation) return
-    stage.fail('promises are kept', `${name}: ${what} is ${found}, not ${expected}`)
+    const problem = !isDeepStrictEqual(found, expected) && `${what} is ${found}, not ${expected}`
+    if (!stage.hadRestore(now)) stage.check('results are as known', problem)
   }
   await sequence(store, name, expect, history)
 }

@@ -3,7 +3,6 @@
 import type { Milliseconds } from 'kontiki/internal/raft'
 import { jsonCodec } from 'kontiki/internal/state-machine'
 import type {
-  HeldLock,
   LinkedConnection,
   LockHandle,
   RunningStore,
@@ -19,7 +18,7 @@ import { Jobs } from './jobs.ts'
 import { Keys } from './keys.ts'
 import { type AdditionalMachines, additionalMachinesOf } from './members.ts'
 import type { ActivityName } from './options.ts'
-import { ignoreOutage, isOwnFailure } from './outages.ts'
+import { isOwnFailure, tolerate } from './outages.ts'
 import { concurrentTransactions, usePrivateKeys } from './private-keys.ts'
 import { QueueUser } from './queue-user.ts'
 import type { Stage } from './stage.ts'
@@ -37,8 +36,6 @@ export class Checks {
   readonly keys: Keys
   readonly jobs: Jobs
   readonly bank: Bank
-  /** The results of the counter state machine so far, to detect duplicates. */
-  readonly counterResults: Set<number> = new Set()
   /** Each state that the watched keys have had. */
   readonly states: Set<string> = new Set([stateText([])])
   /** The programs that have started, and the earliest time of their next round of reads. */
@@ -91,6 +88,7 @@ export class Program {
     connection.timeoutMs = timeoutMs
     connection.sharingMin = 2
     this.name = runtime.process.host
+    connection.leases.onExtended = (id, untilMs) => checks.holders.extended(this.name, id, untilMs)
     this.#connection = connection
     this.runtime = runtime
     this.#stage = stage
@@ -151,39 +149,27 @@ export class Program {
 
   /** Resolves when the cluster has answered a command of this program. */
   probe(): Promise<void> {
-    return this.#store.retry(() =>
-      this.#useCounter().catch((error) => {
-        if (!this.#isExpectedQuotaError(error)) throw error
-      }),
-    )
+    return this.#store.retry(() => this.#useCounter())
   }
 
   async close(): Promise<void> {
     this.#stage.trace(`${this.name} closes its store`)
     this.#checks.intervals.ended(this.runtime)
-    const closed = this.#checks.holders.closing(this.runtime)
+    this.#stage.world.faults.addOutage(this.name, 'closes', () => !this.runtime.process.isGone)
     await this.#store.close()
-    if (this.#store instanceof MemberStore && this.#store.health().ok) {
-      this.#stage.fail('promises are kept', `${this.name} is healthy after its close`)
-    }
-    closed()
+    if (!(this.#store instanceof MemberStore)) return
+    this.#stage.check('closed is unhealthy', this.#store.health().ok && `${this.name} is healthy`)
   }
 
-  /** Throws the error of a call, unless a fault explains it. */
-  rethrowUnlessExpected(error: unknown): void {
-    if (!isOwnFailure(error, this.runtime) && !this.#isExpectedQuotaError(error))
-      ignoreOutage(error)
-  }
-
-  #isExpectedQuotaError(error: unknown): boolean {
-    const isFull = error instanceof StoreError && error.code === 'noSpace'
-    if (isFull) this.#stage.marks.hit('call refused by a full store')
-    return isFull && this.#stage.options.smallQuotaBytes !== null
+  /** Awaits a call that was just made. Throws its error, unless a fault explains it. */
+  tolerate(call: Promise<unknown>): Promise<boolean> {
+    const own = call.catch((error) => isOwnFailure(error, this.runtime) || Promise.reject(error))
+    return tolerate(this.#stage, this.name, own)
   }
 
   async #repeatWhileRunning(task: () => Promise<void>): Promise<void> {
     while (this.isRunning) {
-      await task().catch((error) => this.rethrowUnlessExpected(error))
+      await this.tolerate(task())
       await this.work(this.#stage.drawMs(10, 1200))
     }
   }
@@ -201,18 +187,13 @@ export class Program {
     return { ttl: ttlSeconds * this.#stage.options.pace }
   }
 
-  async #holdLock(name: string, lock: HeldLock, askedAtMs: Milliseconds): Promise<void> {
-    await this.#workWhileHolding(
-      lock,
-      this.#checks.holders.acquired(this.runtime, name, lock, askedAtMs),
-    )
+  #holdLock(name: string, lock: LockHandle, askedAtMs: number, noticeMs?: number): Promise<void> {
+    const released = this.#checks.holders.acquired(this.runtime, name, lock, askedAtMs, noticeMs)
+    return this.#workWhileHolding(lock, released)
   }
 
   /** Holds a lock for a random time, sometimes longer than its TTL, and then calls `released`. */
-  async #workWhileHolding(
-    { signal }: Pick<HeldLock, 'signal'>,
-    released: () => void,
-  ): Promise<void> {
+  async #workWhileHolding({ signal }: LockHandle, released: () => void): Promise<void> {
     const stage = this.#stage
     await this.work(stage.drawMs(0, stage.random.pick([300, 300, 6000])), signal)
     released()
@@ -228,10 +209,10 @@ export class Program {
       random.shuffle([lockName, innerLockName]),
     ]
     const names = random.pick(lists)
-    let checkOutcome = (_isReportedLost: boolean): void => {}
+    let checkOutcome = (_isLost: boolean): void => {}
     const action = async (lock: LockHandle): Promise<void> => {
-      if (lock.isHeld() && lock.signal.aborted)
-        this.#stage.fail('one holder', `${names} is held after its loss`)
+      if (lock.signal.aborted)
+        this.#stage.check('losses are noticed', lock.isHeld() && `${names} is held after its loss`)
       if (names.length > 1) marks.hit('list of locks acquired')
       const releases = names.map((name) => holders.acquired(this.runtime, name, lock, now))
       await this.#workWhileHolding(lock, () => {
@@ -249,8 +230,9 @@ export class Program {
 
   async #useCounter(): Promise<void> {
     const { keys } = this.#checks
-    await keys.incrementCounter(this.#store, this.#stage.random.pick(['increment', 'update']))
-    this.#readInAllPrograms((program) => keys.readCounter(program.#store))
+    const how = this.#stage.random.pick(['increment', 'update'] as const)
+    await keys.incrementCounter(this.#store, how)
+    this.#readInAllPrograms((program) => keys.readCounter(program.#store, `counters/${how}`))
   }
 
   async #useBank(): Promise<void> {
@@ -265,18 +247,12 @@ export class Program {
     if (stage.isSettling || stage.now < checks.nextReadsAtMs) return
     checks.nextReadsAtMs = stage.now + stage.drawMs(500, 1500)
     for (const program of [...checks.programs].filter(({ isRunning }) => isRunning)) {
-      program.runtime.after(0, () => {
-        stage.spawn(read(program).catch((error) => program.rethrowUnlessExpected(error)))
-      })
+      program.runtime.after(0, () => stage.spawn(program.tolerate(read(program))))
     }
   }
 
   async #useMachine(): Promise<void> {
-    const { counterResults } = this.#checks
-    const count = await this.#store.machines.ledger.commands.add()
-    if (counterResults.has(count))
-      this.#stage.fail('exactly once', `two commands have returned ${count}`)
-    counterResults.add(count)
+    this.#checks.keys.checkUnique('add', await this.#store.machines.ledger.commands.add())
   }
 
   async #useExpiringKeys(): Promise<void> {
@@ -303,16 +279,13 @@ export class Program {
   /** Puts a key with a lease, and checks that the key exists until the lease's signal aborts. */
   async #putWithLease(): Promise<void> {
     const { now } = this.#stage
-    const name = `workers/${this.name}`
     const lease = await this.#store.lease(this.#lockSettings.ttl)
+    const name = `workers/${lease.id}`
     try {
-      const { revision } = await this.#store.put(`${name}/${lease.id}`, '', { lease })
-      const held = { fencingToken: revision, signal: lease.signal }
+      const { revision } = await this.#store.put(`${name}/${this.name}`, '', { lease })
+      const held = { fencingToken: revision, signal: lease.signal, isHeld: () => lease.isValid }
       // The holder need not notice a lost key: a restore can bring back the lease without it.
-      await this.#workWhileHolding(
-        held,
-        this.#checks.holders.acquired(this.runtime, name, held, now, Infinity),
-      )
+      await this.#holdLock(name, held, now, Infinity)
     } finally {
       await lease.close()
     }
@@ -392,9 +365,9 @@ export class Program {
     this.observedState = 'nothing'
     for await (const entries of this.#store.observe({ prefix: dataPrefix })) {
       this.observedState = stateText(entries)
-      if (this.#checks.states.has(this.observedState)) continue
+      const isKnown = this.#checks.states.has(this.observedState)
       const detail = `${this.name} observes ${this.observedState}, which the store has never had`
-      this.#stage.fail('observe reports the state', detail)
+      this.#stage.check('observed states exist', !isKnown && detail)
     }
   }
 }

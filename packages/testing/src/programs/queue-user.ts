@@ -25,9 +25,10 @@ interface OwningProgram {
   readonly name: string
   readonly isRunning: boolean
   work(ms: Milliseconds, signal?: AbortSignal): Promise<void>
-  rethrowUnlessExpected(error: unknown): void
+  tolerate(call: Promise<unknown>): Promise<unknown>
 }
 
+const backoffMs = 200
 const jobIds = ['a', 'b', 'c']
 const usualCalls = ['add', 'add', 'add', 'replace', 'replace', 'retry', 'cancel'] as const
 const rareCalls = ['pause', 'retryAll', 'clear'] as const
@@ -80,36 +81,39 @@ export class QueueUser {
     const stop = new AbortController()
     void owner.work(stage.drawMs(500, 15_000)).then(() => stage.isSettling || stop.abort())
     const isStopped = (): boolean => stop.signal.aborted || !owner.isRunning
+    const [concurrency, runs] = [random.pick([1, 2, 4]), new Set<JobRun>()]
     const handle = (input: JobInput, run: JobRun): Promise<AttemptRecord> => {
       const postpones = !stage.isSettling && random.chance(0.1)
       this.#jobs.started(owner.name, input, run, () => postpones || isStopped())
       if (postpones) throw new RetryLater(random.pick([0, 0.5 * options.pace]))
-      return this.#handleJob(input, run)
+      const held = runs.size < concurrency ? 0 : [...runs].filter((one) => one.isHeld()).length
+      stage.check('starts are allowed', held >= concurrency && `${owner.name} runs too many jobs`)
+      runs.add(run)
+      return this.#handleJob(input, run).finally(() => runs.delete(run))
     }
     const onError = (error: unknown, id?: string): void => {
       stage.trace(`${owner.name} reports of ${id ? `the job ${id}` : 'its worker'}: ${error}`)
       if (/has crashed/.test(`${error}`)) marks.hit('job of a lost worker recovered')
-      if (id !== undefined) return
-      stage.spawn(Promise.resolve().then(() => owner.rethrowUnlessExpected(error)))
+      if (/cannot be stored/.test(`${error}`)) marks.hit('result of a job refused')
+      if (id === undefined) stage.spawn(owner.tolerate(Promise.reject(error)))
     }
     await this.#queue.work(handle, {
-      ...{ attempts: attemptsMax, onError, signal: stop.signal },
-      concurrency: random.pick([1, 2, 4]),
+      ...{ attempts: attemptsMax, concurrency, onError, signal: stop.signal },
       ...{ ttl: ttlSeconds * options.pace, timeLimit: 5 * options.pace },
-      ...{ backoff: 0.2 * options.pace, grace: random.pick([0, options.pace]) },
+      ...{ backoff: `${backoffMs * options.pace}ms`, grace: random.pick([0, options.pace]) },
     })
   }
 
   async #addJobs(ids: (string | undefined)[], replace: boolean): Promise<void> {
     const stage = this.#stage
-    const { generation } = stage.history
+    const { now } = stage
     const jobs = ids.map((id) => this.#drawJob(id, replace))
     const results = await this.#queue.addAll(jobs).catch(({ cause }) => Promise.reject(cause))
-    if (generation !== stage.history.generation) return
+    if (stage.hadRestore(now)) return
     for (const [at, { id, added }] of results.entries()) {
       const isStored = this.#jobs.storedSerials.has(jobs[at]?.input.serial as number)
-      if (added === isStored && (added || !replace)) continue
-      stage.fail('no job is lost', `add wrongly reports ${added} for the job ${id}`)
+      const isWrong = added !== isStored || (replace && !added)
+      stage.check('jobs are kept', isWrong && `add wrongly reports ${added} for the job ${id}`)
     }
   }
 
@@ -129,15 +133,23 @@ export class QueueUser {
   /** Handles a job. Some attempts outlast their lease or time limit, or ignore their signal. */
   async #handleJob({ serial, kind }: JobInput, run: JobRun): Promise<AttemptRecord> {
     const stage = this.#stage
-    const { random, isSettling } = stage
-    const receipt = { id: run.id, serial, token: run.fencingToken }
+    const { random, isSettling, options } = stage
+    const receipt = { id: run.id, serial, token: run.fencingToken, hasSucceeded: false }
     // Use only four keys, so that they fit into a small quota and different jobs conflict.
     run.changes.push({ put: attemptKeyPrefix + (serial % 4), value: receipt })
     if (!isSettling && random.chance(0.03)) await new Promise(() => {})
     const ms = isSettling ? 0 : stage.drawMs(0, random.pick([0, 300, 300, 6000]))
-    if (ms > 0) await this.#owner.work(ms, random.chance(0.5) ? run.signal : undefined)
-    if (kind === 'is hopeless') throw new PermanentError('the job is hopeless')
-    if (kind === 'throws' || random.chance(0.1)) throw new Error('the attempt fails')
+    const signal = ms > 0 && random.chance(0.5) ? run.signal : undefined
+    if (ms > 0) await this.#owner.work(ms, signal)
+    if (kind === 'is hopeless') {
+      if (random.chance(0.3)) throw new PermanentError('the job is hopeless')
+      // The worker refuses a result that is no JSON, and the store two puts of one key.
+      if (random.chance(0.5)) return { ...receipt, token: Number.NaN }
+      run.changes.push(...run.changes)
+    } else if (kind === 'throws' || random.chance(0.1)) {
+      const waitMs = backoffMs * options.pace * 2 ** (run.attempt - 1)
+      throw new Error(`the attempt fails until ${Math.floor(stage.now) + waitMs}`)
+    } else receipt.hasSucceeded = !signal?.aborted
     return receipt
   }
 }

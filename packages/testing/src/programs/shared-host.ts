@@ -67,7 +67,7 @@ export class SharedHost {
       },
       limit: (features) => served.limit(features),
       close: () => {
-        this.#isVoteHandOverPending = hasSuccessor() && this.#world.options.kind === 'discovery'
+        this.#isVoteHandOverPending = hasSuccessor()
         served.close()
       },
     }
@@ -163,9 +163,9 @@ export class SharedHost {
   #handleLastExit(): void {
     const { server } = this
     if (server.isUp || this.workers.size > 0) return
-    if (this.#isVoteHandOverPending) {
-      this.#world.fail('seats are kept', `no process of ${server.id} has handed over its vote`)
-    }
+    const problem = `no process of ${server.id} has handed over its vote`
+    if (this.#world.options.kind === 'discovery')
+      this.#stage.check('votes are handed over', this.#isVoteHandOverPending && problem)
     const stopped = this.#onAllStopped
     this.#onAllStopped = null
     if (stopped !== null) stopped()

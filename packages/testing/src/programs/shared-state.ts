@@ -84,12 +84,12 @@ export async function checkSharedState(stage: Stage, seed: number): Promise<void
     }
     await cluster.settle()
     const found = await cluster.queries.summary()
-    if (isDeepStrictEqual(found, summarize(expected))) return
+    const differs = !isDeepStrictEqual(found, summarize(expected))
     const [one, other] = [found, summarize(expected)].map((value) => JSON.stringify(value))
-    stage.fail('one outcome on all servers', `defineMachine has the state ${one}, not ${other}`)
+    stage.check('snapshots keep objects', differs && `the state is ${one}, not ${other}`)
   } catch (error) {
     if (!(error instanceof ClusterError)) throw error
-    stage.fail('one outcome on all servers', error.message)
+    stage.check('snapshots keep objects', error.message)
   } finally {
     await cluster.close()
   }

@@ -1,23 +1,28 @@
 /** The context that all workloads of a simulation with user programs share. */
 import type { Random } from 'kontiki/internal/base/random.js'
 import type { Milliseconds } from 'kontiki/internal/raft'
-import {
-  type Broken,
-  ClusterProcess,
-  type HostWorld,
-  type Marks,
-  type Script,
-} from '../sim/index.ts'
+import type { Broken, HostWorld, Marks, Script } from '../sim/index.ts'
+import { ClusterProcess } from '../sim/index.ts'
 import { SimulatedConnection, SimulatedProgram, untrackedWaits } from '../simulated-program.ts'
 import { History } from './history.ts'
 import type { ProgramOptions } from './options.ts'
+import { checking, guarantees, type Rule } from './rules.ts'
+
+/** The effect of a graceful restart: an election, and a client's attempt and back-off. */
+export const handOverMs = 1500
+
+/**
+ * The effect of any other outage, after its end: a silent connection closes (3 s), its server dials
+ * again (1 s), an adaptive election timeout passes (5 s), and the clients find the leader.
+ */
+const recoveryMs = 3000 + 1000 + 5000 + handOverMs
 
 export class Stage {
   readonly options: ProgramOptions
   readonly random: Random
   readonly marks: Marks
   readonly world: HostWorld
-  readonly history: History = new History(() => this.world.now)
+  readonly history: History
   /** The time at which the programs started their work; Infinity until then. */
   begunAtMs: Milliseconds = Infinity
   /** True at the end of the run: there are no more faults, and programs change no more data. */
@@ -30,6 +35,7 @@ export class Stage {
     this.options = options
     this.random = world.random.fork('programs')
     this.marks = world.marks
+    this.history = new History(world)
   }
 
   get now(): Milliseconds {
@@ -43,6 +49,19 @@ export class Stage {
 
   get isBeforeFaults(): boolean {
     return this.now < this.faultsFromMs
+  }
+
+  /** Whether an outage of this program or of the cluster can have had an effect since a time. */
+  hadOutage(name: string, sinceMs: Milliseconds): boolean {
+    const { faults, running, deployment, options } = this.world
+    const servers = [...running, ...deployment.members].map((server) => server.name)
+    const effectMs = this.isBeforeFaults && options.calmMs > 0 ? handOverMs : recoveryMs
+    return faults.healthySince(name, 'cluster', ...servers) + effectMs * options.pace >= sinceMs
+  }
+
+  /** Whether a restore or a recovery can have undone writes since a time. */
+  hadRestore(sinceMs: Milliseconds): boolean {
+    return this.world.faults.has('cluster', 'restore', sinceMs)
   }
 
   /** Draws a random duration, scaled by `options.pace`. */
@@ -61,6 +80,11 @@ export class Stage {
 
   fail(broken: Broken, detail: string, stack: string | null = null): void {
     if (!this.world.isOver) this.world.failure = { broken, detail, atMs: this.now, stack }
+  }
+
+  /** Counts a check as active, and fails the run if the check has found a problem. */
+  check(rule: Rule, problem: string | false | null | undefined): void {
+    if (checking(rule) && problem) this.fail(guarantees[rule], problem)
   }
 
   /** Runs a task in the background. The run fails if it rejects. */

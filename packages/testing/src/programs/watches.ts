@@ -55,7 +55,7 @@ export class WatchCheck {
       return one.revision === revision && one.key === key && one.value === value
     })
     const problem = this.#problemOf(at)
-    if (problem !== null) this.#fail(`reports ${key} of revision ${revision}, ${problem}`)
+    this.#check(problem !== null && `reports ${key} of revision ${revision}, ${problem}`)
     this.#lastReported = changes[at] ?? null
     this.#nextPositionMin = at + 1
     this.#nextPositionMax = at + 1
@@ -65,8 +65,8 @@ export class WatchCheck {
   /** Notes that the watch has thrown `compacted`. */
   compacted(): void {
     this.#stage.marks.hit('watch of a program ended by a compaction')
-    if (this.#stage.history.compactRevision > this.#neededRevision) return
-    this.#fail(`ends with compacted, but the history from ${this.#neededRevision} on exists`)
+    const exists = this.#stage.history.compactRevision <= this.#neededRevision
+    this.#check(exists && `ends with compacted, but revision ${this.#neededRevision} exists`)
   }
 
   #problemOf(at: number): string | null {
@@ -84,8 +84,8 @@ export class WatchCheck {
     return missed === undefined ? null : `but not ${missed.key} of revision ${missed.revision}`
   }
 
-  #fail(detail: string): void {
-    this.#stage.fail('watches are complete', `a watch of ${this.#host} ${detail}`)
+  #check(problem: string | false): void {
+    this.#stage.check('watches miss nothing', problem && `a watch of ${this.#host} ${problem}`)
   }
 }
 

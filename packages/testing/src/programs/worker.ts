@@ -66,7 +66,7 @@ export class SimWorker {
       runtime.onRequest(command)
       return propose(command, settings)
     }
-    server.on('error', (error) => stage.fail('liveness', `${parts.name} fails: ${error.message}`))
+    server.on('error', (error) => stage.check('errors have a cause', `${parts.name}: ${error}`))
     this.version = parts.version
     this.#stage = stage
     this.#runtime = runtime

@@ -23,6 +23,7 @@ import type { Stage } from './stage.ts'
 
 export class SharedMembers implements Workload {
   readonly #world: HostWorld
+  readonly #stage: Stage
   readonly #members: Members
   readonly #random: Random
   readonly #hosts: Map<WorldServer, SharedHost>
@@ -31,6 +32,7 @@ export class SharedMembers implements Workload {
 
   constructor(stage: Stage, checks: Checks, members: Members) {
     const { world, options } = stage
+    this.#stage = stage
     this.#members = members
     this.#world = world
     this.#random = world.random.fork('workers')
@@ -73,9 +75,9 @@ export class SharedMembers implements Workload {
     const world = this.#world
     if (!this.#reloadedHosts?.length || activeVersion(world, server) < 2) return
     for (const host of this.#reloadedHosts.filter((one) => this.#isMember(one.server))) {
-      if (![...host.workers].some((one) => one.version === 1 && !one.isLeaving)) continue
-      const worker = `a worker of ${host.server.id} has version 1`
-      world.fail('promises are kept', `version 2 is active, but ${worker}`)
+      const isOld = [...host.workers].some((one) => one.version === 1 && !one.isLeaving)
+      const problem = `version 2 is active, but a worker of ${host.server.id} has version 1`
+      this.#stage.check('versions await workers', isOld && problem)
     }
     this.#reloadedHosts = []
   }
@@ -107,8 +109,8 @@ export class SharedMembers implements Workload {
     yield* world.waitUntil(() =>
       server.isRetired ? null : `the workers of ${server.id} do not close`,
     )
-    if (voters().includes(server.id))
-      world.fail('seats are kept', `${server.id} ended without handing over its vote`)
+    const problem = `${server.id} ended without handing over its vote`
+    this.#stage.check('votes are handed over', voters().includes(server.id) && problem)
     yield* world.waitForRecovery('the stop of all workers')
   }
 
@@ -133,6 +135,7 @@ export class SharedMembers implements Workload {
     if (this.#reloadedHosts !== null) return void host.addWorker(2)
     // A worker that reports no features blocks every activation. Add one only before an upgrade.
     const mayBeSilent = world.options.hasUpgrade && activeVersion(world, host.server) === 1
+    if (mayBeSilent) world.faults.addOutage('cluster', 'old worker', () => !this.#reloadedHosts)
     host.addWorker(1, !(mayBeSilent && this.#random.chance(0.3)))
   }
 
@@ -143,6 +146,7 @@ export class SharedMembers implements Workload {
     this.#reloadedHosts = hosts.filter((host) => host.isShared && this.#isMember(host.server))
     for (const host of hosts) {
       const old = [...host.workers]
+      world.faults.addOutage('cluster', 'upgrade', () => old.some((one) => host.workers.has(one)))
       if (host.isShared) {
         host.addWorker(2)
         world.later(10, () => host.isShared && host.endHolder('close'))

@@ -147,6 +147,7 @@ export const markNames = [
   'holder was paused when its key ended',
   'holder closed its store',
   'job done',
+  'result of a job refused',
   'job of a lost worker recovered',
   'job returned by a worker that stops',
   'call refused by a full store',
