@@ -29,8 +29,7 @@ const kontikiError: Advice = {
   MIGRATION_FAILED: `Let the instance exit, and
     [roll back](../guide/deploying.md#bad-versions-and-rollbacks) or correct the migration.`,
   COMMAND_FAILED: 'Correct the state machine, and do not repeat the command.',
-  DISK_FULL:
-    'Reads still work. [Free some space](../operations/troubleshooting.md#a-disk-is-full).',
+  DISK_FULL: 'Reads still work. [Free some space](../operations/runbook.md#a-disk-is-full).',
   BUNDLED: '',
   WORKER_LOST: `The worker of a job has crashed, or has lost its lease. The attempt counts as
     failed. If the worker was only busy, use a longer \`ttl\`, or do not block the event loop.`,

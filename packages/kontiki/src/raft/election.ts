@@ -255,7 +255,7 @@ function reportRefusedVote(raft: RaftState, request: RequestVoteRequest | PreVot
   })
 }
 
-/** Returns why the vote is refused. docs/reference/leaders.md explains the reasons to operators. */
+/** Returns why the vote is refused. docs/operations/troubleshooting.md explains the reasons. */
 function refusalText(raft: RaftState, request: RequestVoteRequest | PreVoteRequest): string {
   const { currentTerm, votedFor, log } = raft
   const { kind, from, term, lastLogIndex, lastLogTerm } = request

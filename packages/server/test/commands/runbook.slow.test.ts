@@ -1,5 +1,5 @@
 /**
- * Executes the runbook in docs/operations/troubleshooting.md: its commands run one after the other
+ * Executes the runbook in docs/operations/runbook.md: its commands run one after the other
  * with real server processes, and their output must match the output in the document.
  */
 import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
@@ -22,10 +22,10 @@ interface Step {
 }
 
 const text = readFileSync(
-  new URL('../../../../docs/operations/troubleshooting.md', import.meta.url),
+  new URL('../../../../docs/operations/runbook.md', import.meta.url),
   'utf8',
 )
-const sections = text.split(/^### /m).slice(1)
+const sections = text.split(/^## /m).slice(1)
 
 function stepsOf(section: string): Step[] {
   const steps: { line: string; output: string[] }[] = []
