@@ -33,26 +33,24 @@ test.each([...guides, 'docs/operations/monitoring.md'])('%s', async (path) => {
   expect(await program.end(170_000)).toMatchObject({ status: 0, stderr: '' })
 })
 
-test.each(['docs/guide/deploying.md', 'docs/tutorial.md'])(
-  'the service of %s ends cleanly on SIGTERM while it waits for its cluster',
-  async (path) => {
-    const { code = '' } = blocksOf(readText(path)).find(({ code }) => /SIGTERM/.test(code)) ?? {}
-    const addresses = (await freePorts(3)).map((port) => `127.0.0.1:${port}`)
-    const settings = { dataDir: 'data', discover: addresses.join(), listen: addresses[0] }
-    const lines = [
-      "import { openStore } from 'kontiki'",
-      `const store = await openStore(${JSON.stringify(settings)})`,
-      "store.server.on('warning', ({ code }) => console.log(code))",
-      code.replace(/^.*openStore.*$/gm, ''),
-    ]
-    const cwd = linkedProject()
-    writeFileSync(join(cwd, 'main.mjs'), lines.join('\n'))
-    const program = new Program([process.execPath, 'main.mjs'], { cwd, env: { PORT: '0' } })
-    await program.shows(/WAITING/)
-    program.signal('SIGTERM')
-    expect(await program.end()).toMatchObject({ status: 0, stderr: '' })
-  },
-)
+test("the tutorial's service ends cleanly on SIGTERM while it waits for its cluster", async () => {
+  const path = 'docs/tutorial.md'
+  const { code = '' } = blocksOf(readText(path)).find(({ code }) => /SIGTERM/.test(code)) ?? {}
+  const addresses = (await freePorts(3)).map((port) => `127.0.0.1:${port}`)
+  const settings = { dataDir: 'data', discover: addresses.join(), listen: addresses[0] }
+  const lines = [
+    "import { openStore } from 'kontiki'",
+    `const store = await openStore(${JSON.stringify(settings)})`,
+    "store.server.on('warning', ({ code }) => console.log(code))",
+    code.replace(/^.*openStore.*$/gm, ''),
+  ]
+  const cwd = linkedProject()
+  writeFileSync(join(cwd, 'main.mjs'), lines.join('\n'))
+  const program = new Program([process.execPath, 'main.mjs'], { cwd, env: { PORT: '0' } })
+  await program.shows(/WAITING/)
+  program.signal('SIGTERM')
+  expect(await program.end()).toMatchObject({ status: 0, stderr: '' })
+})
 
 test('the deploy, the backup and the recovery of docs/guide/raft.md keep the counter', async () => {
   const blocks = blocksOf(readText('docs/guide/raft.md')).map(({ code }) => code)

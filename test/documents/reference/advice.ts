@@ -10,8 +10,7 @@ type Advice = Readonly<Record<string, string>>
 
 const kontikiError: Advice = {
   TIMEOUT: `Usually fewer than a majority of the members are running or reachable: check with
-    [\`kontiki explain\`](../operations/troubleshooting.md). Look at \`outcome\` before you repeat
-    a write.`,
+    [\`kontiki explain\`](../operations/troubleshooting.md).`,
   ABORTED: 'A write that was already sent can still be applied, so look at `outcome`.',
   CLOSED: `This is normal during a shutdown: catch it around watches, locks and \`ready\`.`,
   UNUSABLE: 'SQLite cannot open its file. Use a shorter `dataDir`.',
@@ -23,9 +22,8 @@ const kontikiError: Advice = {
   UNREACHABLE: 'Check that server and its address.',
   REFUSED: 'Correct the input: the same call would be refused again.',
   DENIED: 'See [logging in](../operations/access.md#logging-in).',
-  NOT_ACTIVE: `Finish the deploy, and start or remove members that are down. The call works about
-    a second after the last member has the
-    [new program](../guide/changing-a-machine.md).`,
+  NOT_ACTIVE: `Finish the deploy, and start or remove members that are down. See
+    [activation](../guide/changing-a-machine.md).`,
   MIGRATION_FAILED: `Let the instance exit, and
     [roll back](../guide/deploying.md#bad-versions-and-rollbacks) or correct the migration.`,
   COMMAND_FAILED: 'Correct the state machine, and do not repeat the command.',
@@ -33,8 +31,7 @@ const kontikiError: Advice = {
   BUNDLED: '',
   WORKER_LOST: `The worker of a job has crashed, or has lost its lease. The attempt counts as
     failed. If the worker was only busy, use a longer \`ttl\`, or do not block the event loop.`,
-  DIRECTORY_COPIED: `Start this instance with an empty directory, and keep data directories out
-    of images.`,
+  DIRECTORY_COPIED: 'See [the warning](#warnings-of-a-server).',
   CORRUPT: 'See [damaged files](../operations/data-directories.md#damage-repairs-itself).',
   NO_DRIVER: `The SQLite driver is missing or too old. Use Node 24.12 or later, or run \`npm
     install better-sqlite3@12\`.`,
@@ -168,7 +165,7 @@ export const errorAdvice: Readonly<Record<string, Advice>> = {
     PARTLY_ADDED: `Correct the \`cause\`, and add the rejected jobs and the rest. Pass an error's
       \`jobId\` as the \`id\`.`,
   },
-  RetryLater: { RETRY_LATER: 'Let the handler throw it. The job runs again after its delay.' },
+  RetryLater: { RETRY_LATER: '' },
   ProgramOutdated: { PROGRAM_OUTDATED: 'This error is the `cause` of the event `error`.' },
 }
 

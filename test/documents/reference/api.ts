@@ -1,5 +1,6 @@
 /** Generates docs/reference/api.md from the exports of the package and their doc comments. */
 import ts from 'typescript'
+import { meaningOf } from './explained.ts'
 import { anchor, code, page, table, withFirst } from './markdown.ts'
 import { isSettings, sectionOf } from './settings.ts'
 import {
@@ -41,14 +42,14 @@ const records = [
 /** The sections that most readers look for come first. The others follow by name. */
 const first = ['Keyspace', 'Store', 'MemberStore', 'Database']
 
-/** Most programs need only these functions. The page begins with them, and so do their entries. */
-const usualFunctions: Readonly<Record<string, string>> = {
-  openStore: 'run a member, with [keys](../guide/keys.md), locks and tasks',
-  connectStore: 'use a store [without running a member](../guide/serve.md)',
-  defineDatabase: 'add a [SQLite database](../guide/sqlite.md) to a store',
-  defineMachine: 'add [your own state machine](../guide/state-machines.md)',
-  openCluster: '[test](../guide/testing.md) with a simulated cluster',
-}
+/** Most programs need only these functions, so their entries begin with them. */
+const usualFunctions = [
+  'openStore',
+  'connectStore',
+  'defineDatabase',
+  'defineMachine',
+  'openCluster',
+]
 
 /** These types have methods, but only Kontiki or another library calls them. */
 const skipped = [
@@ -99,8 +100,8 @@ function shownType(node: ts.TypeNode | undefined): string {
   return listed ? `[${code(text)}](#${anchor(listed.name)})` : code(text)
 }
 
-function rowOf(name: string, symbol: ts.Symbol): string[] {
-  const [meaning = ''] = descriptionOf(symbol)
+function rowOf(section: string, name: string, symbol: ts.Symbol): string[] {
+  const meaning = meaningOf(section, name, descriptionOf(symbol)[0] ?? '')
   const [signature] = isMethod(symbol) ? signaturesOf(symbol) : []
   if (signature !== undefined) return [callOf(name, signature), shownType(signature.type), meaning]
   const { type } = (symbol.declarations?.[0] ?? {}) as { type?: ts.TypeNode }
@@ -124,10 +125,24 @@ function describe(one: Export, homes: Map<unknown, string>): string[] {
   })
   const inherited = shared.length > 0 ? `Has the members of ${shared.join(', and of ')}.` : ''
   const guide = guides[one.name] && `See [the guide](../guide/${guides[one.name]}).`
-  const rows = guide ? [] : own.map((it) => rowOf(it.name, it))
+  const listed = guide
+    ? []
+    : own.map((it) => ({ name: it.name, row: rowOf(one.name, it.name, it) }))
+  const rows: string[][] = []
+  const repeats = new Map<string, string[]>()
+  for (const { name, row } of listed) {
+    // Unrelated types can declare the same member. A row without a meaning proves no such thing.
+    const home = row[2] ? homes.get(row.join()) : undefined
+    if (home === undefined) rows.push(row)
+    else repeats.set(home, [...(repeats.get(home) ?? []), code(name)])
+    homes.set(row.join(), home ?? one.name)
+  }
+  const repeated = [...repeats].map(
+    ([home, names]) => `Has ${names.join(', ')} of [${home}](#${anchor(home)}).`,
+  )
   return [
     `### ${one.name}`,
-    `${summaryOf(one.symbol)} ${guide ?? inherited}`.trim(),
+    [summaryOf(one.symbol), guide ?? inherited, ...repeated].filter(Boolean).join(' '),
     rows.length > 0 ? table(['member', 'type or result', 'meaning'], rows) : '',
   ]
 }
@@ -139,12 +154,11 @@ function inheritedCount(one: Export): number {
   return members.filter(({ declarations }) => !own.has(declarations?.[0]?.parent)).length
 }
 
-function usualTable(): string {
-  const rows = Object.entries(usualFunctions).map(([name, purpose]) => {
+function usualLinks(): string[] {
+  return usualFunctions.map((name) => {
     const { entry } = exported.find((one) => one.name === name) as Export
-    return [code(name), `[${code(entry)}](#${anchor(entry)})`, purpose]
+    return `[${code(name)}](#${anchor(entry)})`
   })
-  return table(['function', 'import from', 'to'], rows)
 }
 
 function describeEntry(entry: string, homes: Map<unknown, string>): string[] {
@@ -157,8 +171,8 @@ function describeEntry(entry: string, homes: Map<unknown, string>): string[] {
   const byInheritance = types.toSorted((a, b) => inheritedCount(a) - inheritedCount(b))
   const sections = new Map(byInheritance.map((one) => [one, describe(one, homes)]))
   if (values.length + types.length === 0) return []
-  const ordered = withFirst(Object.keys(usualFunctions), values)
-  const rows = ordered.map(({ name, symbol }) => rowOf(name, symbol))
+  const ordered = withFirst(usualFunctions, values)
+  const rows = ordered.map(({ name, symbol }) => rowOf(entry, name, symbol))
   return [
     `## ${entry}`,
     rows.length > 0 ? table(['export', 'type or result', 'meaning'], rows) : '',
@@ -169,10 +183,5 @@ function describeEntry(entry: string, homes: Map<unknown, string>): string[] {
 export function apiPage(): string {
   const homes = new Map<unknown, string>()
   const sections = [...entries.keys()].flatMap((one) => describeEntry(one, homes))
-  return page('API', [
-    'Most programs need only these functions:',
-    usualTable(),
-    opening,
-    ...sections,
-  ])
+  return page('API', [`Most programs need only ${usualLinks().join(', ')}.`, opening, ...sections])
 }

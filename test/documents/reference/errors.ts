@@ -99,7 +99,9 @@ function describe(one: Export): string[] {
   if (rows.length === 1 && only !== undefined) {
     return [`### ${one.name}`, oneLine(`Code ${only[0]}. ${meaning} ${only[1]} ${entry}`)]
   }
-  return [`### ${one.name}`, meaning + entry, table(['code', 'cause and remedy'], rows)]
+  // The table explains the codes, so the class's own sentences about one are left out.
+  const general = meaning.replace(/ (The code )?`\w+` (means|says|is the reason)[^.]*\./g, '')
+  return [`### ${one.name}`, general + entry, table(['code', 'cause and remedy'], rows)]
 }
 
 function warningTable(subject: string, advice: Record<string, string>, calls: RegExp): string {

@@ -4,6 +4,7 @@ import { defaultClientOptions } from '../../../packages/kontiki/src/client/optio
 import { raftDefaults } from '../../../packages/kontiki/src/library/options.ts'
 import { raftOptions } from '../../../packages/kontiki/src/raft/index.ts'
 import { serviceOptions, snapshotOptions } from '../../../packages/kontiki/src/replica/index.ts'
+import { meaningOf } from './explained.ts'
 import { anchor, code, page, table, withFirst } from './markdown.ts'
 import {
   checker,
@@ -81,32 +82,52 @@ function settingsOf(section: string): ts.Symbol[] {
   })
 }
 
-function rowOf(setting: ts.Symbol): string[] {
-  const text = descriptionOf(setting).join(' ')
+function rowOf(section: string, setting: ts.Symbol): string[] {
+  const text = meaningOf(section, setting.name, descriptionOf(setting).join(' '))
   const more = setting.name in groups ? ` See [Tuning](#${setting.name}).` : ''
   return [code(setting.name), text + more]
+}
+
+/** Settings with the same name and comment are one setting, also in unrelated types. */
+function keyOf(setting: ts.Symbol): string {
+  return [setting.name, ...descriptionOf(setting)].join(' ')
+}
+
+/** Returns the largest earlier section whose settings all belong to this one too. */
+function baseOf(section: string, homes: Map<unknown, string>): string | undefined {
+  const keys = settingsOf(section).map(keyOf)
+  return [...new Set(homes.values())]
+    .filter((other) => settingsOf(other).every((setting) => keys.includes(keyOf(setting))))
+    .sort((a, b) => settingsOf(b).length - settingsOf(a).length)[0]
 }
 
 /** Describes each setting in the first section that has it. Later sections refer to that one. */
 function describe(section: string, homes: Map<unknown, string>): string[] {
   const own: ts.Symbol[] = []
   const shared = new Map<string, string[]>()
-  for (const setting of settingsOf(section)) {
-    const declaration = setting.declarations?.[0]
-    const home = homes.get(declaration) ?? section
-    homes.set(declaration, home)
+  const base = baseOf(section, homes)
+  const inBase = base === undefined ? [] : settingsOf(base).map(keyOf)
+  for (const setting of settingsOf(section).filter((one) => !inBase.includes(keyOf(one)))) {
+    const key = keyOf(setting)
+    const home = homes.get(key) ?? section
+    homes.set(key, home)
     if (home === section) own.push(setting)
     else shared.set(home, [...(shared.get(home) ?? []), setting.name])
   }
   const inherited = [...shared].map(([home, names]) => sharedWith(home, names))
+  if (base !== undefined) inherited.unshift(`Extends [${base}](#${anchor(base)}).`)
   const introduction = [usersOf(section), ...inherited].join(' ').trim()
   return [`## ${section}`, introduction, ...tablesOf(section, own)]
 }
 
 function tablesOf(section: string, settings: readonly ts.Symbol[]): string[] {
   const tableOf = (rows: string[][]) => (rows.length > 0 ? table(['setting', 'meaning'], rows) : '')
-  if (section !== 'openStore') return [tableOf(settings.map(rowOf))]
-  const rows = withFirst(usualSettings, settings).map(rowOf)
+  const ordered = section === 'openStore' ? withFirst(usualSettings, settings) : settings
+  const rows = ordered.map((setting) => rowOf(section, setting))
+  // A call has too few settings for a table.
+  if (!(section in sectionsOfFunctions))
+    return [rows.map((row) => `- ${row.join(': ')}`).join('\n')]
+  if (section !== 'openStore') return [tableOf(rows)]
   const { length } = usualSettings
   const [usual, further] = [rows.slice(0, length), rows.slice(length)]
   return [
@@ -131,7 +152,7 @@ function usersOf(type: string): string {
 function sharedWith(home: string, names: readonly string[]): string {
   const link = `[${home}](#${anchor(home)})`
   const others = settingsOf(home).flatMap(({ name }) => (names.includes(name) ? [] : name))
-  if (others.length === 0) return `Has the settings of ${link}.`
+  if (others.length === 0) return `Extends ${link}.`
   if (others.length >= names.length) return `Has ${names.map(code).join(', ')} of ${link}.`
   return `Has the settings of ${link}, except ${others.map(code).join(', ')}.`
 }
@@ -158,7 +179,7 @@ function describeGroup([name, defaults]: [string, object]): string[] {
       const usual = shownDefault(option.name, defaults[option.name as keyof object])
       const [text = otherMeanings[option.name] ?? ''] = descriptionOf(option)
       const meaning = usual === '' ? text : text.replace(/ Default: .*?(\.$|\.(?= ))/, '')
-      return [code(option.name), usual, meaning]
+      return [code(option.name), usual, meaningOf(name, option.name, meaning)]
     })
   return [`### ${name}`, table(['option', 'default', 'meaning'], rows)]
 }

@@ -1,4 +1,4 @@
-/** The versions that a server announces. docs/operations/upgrades.md lists all versions. */
+/** The versions that a server announces. docs/internals/formats.md lists all versions. */
 
 /** The version of this package. */
 export const releaseVersion: string = '0.5.0'

@@ -503,8 +503,8 @@ export class DataDirectory {
 
   /**
    * Prepares the rewrite of a lost `terms.json`. That file also shows whether the log is being
-   * rebuilt. So this throws unless the log ends with an entry of its current term, which proves
-   * that no rebuild is in progress.
+   * rebuilt. So with other members, this throws unless the log ends with an entry of its current
+   * term, which proves that no rebuild is in progress.
    */
   #repairTermBound(hasOthers: boolean): void {
     const disk = this.#disk
