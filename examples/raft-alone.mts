@@ -1,5 +1,5 @@
 // A replicated counter on the Raft core alone, with a transport and a storage of its own.
-// docs/guide/raft.md explains this program.
+// docs/reference/core.md explains this program.
 import { randomInt, randomUUID } from 'node:crypto'
 import { createSocket } from 'node:dgram'
 import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'

@@ -1,6 +1,8 @@
 /** The reference of the core has each input, effect, answer, notice and option of the code. */
 import { defaultOptions } from 'kontiki/raft'
 import { expect, test } from 'vitest'
+import { raftDefaults } from '../../packages/kontiki/src/library/options.ts'
+import { raftOptions } from '../../packages/kontiki/src/raft/index.ts'
 import { readText } from '../tidy/tree.ts'
 
 const page = readText('docs/reference/core.md')
@@ -14,8 +16,13 @@ test('the page names each kind of input and effect', () => {
   expect(names.filter((name) => !page.includes(`\`${name}\``))).toEqual([])
 })
 
-test('the page has the default of each option', () => {
-  const rows = Object.entries(defaultOptions).map(([name, value]) => {
+test('the page has the default of each option, unless the settings have the same one', () => {
+  const settings = readText('docs/reference/settings.md')
+  const library = new Map(Object.entries(raftOptions(raftDefaults)))
+  const own = Object.entries(defaultOptions).filter(([name, value]) => {
+    return library.get(name) !== value || !settings.includes(`| \`${name}\` |`)
+  })
+  const rows = own.map(([name, value]) => {
     const shown = typeof value === 'function' ? '' : `${value?.toLocaleString('en') ?? null} `
     return `| \`${name}\` | ${shown}|`
   })

@@ -135,7 +135,7 @@ export const errorAdvice: Readonly<Record<string, Advice>> = {
   ClusterError: { CLUSTER_FAILED: 'Run the test with its `seed` to repeat the failure.' },
   CommandRefused: { COMMAND_REFUSED: 'The caller gets a `KontikiError` with the code `REFUSED`.' },
   DirectoryError: {
-    LOCKED: `Stop the process with the id \`pid\`, or use another directory. Workers can
+    LOCKED: `The process \`pid\` uses the directory. Stop it, or use another directory. Workers can
       [share a directory](../guide/processes.md#several-processes) if their settings are equal.`,
     UNUSABLE: 'Check the owner and the permissions of the directory.',
   },

@@ -103,9 +103,9 @@ function shownType(node: ts.TypeNode | undefined): string {
 function rowOf(section: string, name: string, symbol: ts.Symbol): string[] {
   const meaning = meaningOf(section, name, descriptionOf(symbol)[0] ?? '')
   const [signature] = isMethod(symbol) ? signaturesOf(symbol) : []
-  if (signature !== undefined) return [callOf(name, signature), shownType(signature.type), meaning]
-  const { type } = (symbol.declarations?.[0] ?? {}) as { type?: ts.TypeNode }
-  return [code(name), shownType(type), meaning]
+  const { type } = (signature ?? symbol.declarations?.[0] ?? {}) as { type?: ts.TypeNode }
+  const head = signature === undefined ? code(name) : callOf(name, signature)
+  return [[head, shownType(type)].filter(Boolean).join(': '), meaning]
 }
 
 /** Describes each member in the first section that has it. Later sections refer to that one. */
@@ -132,7 +132,7 @@ function describe(one: Export, homes: Map<unknown, string>): string[] {
   const repeats = new Map<string, string[]>()
   for (const { name, row } of listed) {
     // Unrelated types can declare the same member. A row without a meaning proves no such thing.
-    const home = row[2] ? homes.get(row.join()) : undefined
+    const home = row[1] ? homes.get(row.join()) : undefined
     if (home === undefined) rows.push(row)
     else repeats.set(home, [...(repeats.get(home) ?? []), code(name)])
     homes.set(row.join(), home ?? one.name)
@@ -143,7 +143,7 @@ function describe(one: Export, homes: Map<unknown, string>): string[] {
   return [
     `### ${one.name}`,
     [summaryOf(one.symbol), guide ?? inherited, ...repeated].filter(Boolean).join(' '),
-    rows.length > 0 ? table(['member', 'type or result', 'meaning'], rows) : '',
+    rows.length > 0 ? table(['member', 'meaning'], rows) : '',
   ]
 }
 
@@ -175,7 +175,7 @@ function describeEntry(entry: string, homes: Map<unknown, string>): string[] {
   const rows = ordered.map(({ name, symbol }) => rowOf(entry, name, symbol))
   return [
     `## ${entry}`,
-    rows.length > 0 ? table(['export', 'type or result', 'meaning'], rows) : '',
+    rows.length > 0 ? table(['export', 'meaning'], rows) : '',
     ...types.flatMap((one) => sections.get(one) ?? []),
   ]
 }

@@ -22,7 +22,7 @@ const opening = `This page lists the settings of the library. [Command line](com
 the flags of \`kontiki serve\`.
 
 A setting whose name ends in \`Ms\` takes milliseconds, and one with \`Bytes\` in its name takes
-bytes. The settings of servers and clients also accept [strings](commands.md#accepted-forms)
+bytes. The settings of servers and clients also accept [strings](command-line.md#accepted-forms)
 such as \`'5s'\` and \`'64 MiB'\`. A setting that is \`undefined\` counts as omitted. A function
 that opens a server or a client throws an \`OptionError\` for an unknown setting, and so do
 the calls of a queue. Other calls ignore an unknown setting, with a warning.`
@@ -48,7 +48,7 @@ const sectionsOfFunctions: Readonly<Record<string, readonly string[]>> = {
   ],
 }
 
-/** Most programs need only these settings of `openStore`, so they have a table of their own. */
+/** Most programs need only these settings of `openStore`, so they have a list of their own. */
 const usualSettings = ['dataDir', 'discover', 'secret', 'listen', 'machines', 'size', 'timeoutMs']
 
 /** Settings of `openStore` that are objects of further options, with the defaults of those. */
@@ -82,10 +82,10 @@ function settingsOf(section: string): ts.Symbol[] {
   })
 }
 
-function rowOf(section: string, setting: ts.Symbol): string[] {
+function itemOf(section: string, setting: ts.Symbol): string {
   const text = meaningOf(section, setting.name, descriptionOf(setting).join(' '))
   const more = setting.name in groups ? ` See [Tuning](#${setting.name}).` : ''
-  return [code(setting.name), text + more]
+  return `- ${code(setting.name)}: ${text}${more}`
 }
 
 /** Settings with the same name and comment are one setting, also in unrelated types. */
@@ -93,12 +93,14 @@ function keyOf(setting: ts.Symbol): string {
   return [setting.name, ...descriptionOf(setting)].join(' ')
 }
 
-/** Returns the largest earlier section whose settings all belong to this one too. */
+/** Returns the most similar earlier section, if this one has most of its settings. */
 function baseOf(section: string, homes: Map<unknown, string>): string | undefined {
   const keys = settingsOf(section).map(keyOf)
-  return [...new Set(homes.values())]
-    .filter((other) => settingsOf(other).every((setting) => keys.includes(keyOf(setting))))
-    .sort((a, b) => settingsOf(b).length - settingsOf(a).length)[0]
+  const similarity = (other: string): number => {
+    return settingsOf(other).reduce((sum, one) => sum + (keys.includes(keyOf(one)) ? 1 : -1), 0)
+  }
+  const similar = [...new Set(homes.values())].filter((other) => similarity(other) > 0)
+  return similar.sort((a, b) => similarity(b) - similarity(a))[0]
 }
 
 /** Describes each setting in the first section that has it. Later sections refer to that one. */
@@ -107,34 +109,27 @@ function describe(section: string, homes: Map<unknown, string>): string[] {
   const shared = new Map<string, string[]>()
   const base = baseOf(section, homes)
   const inBase = base === undefined ? [] : settingsOf(base).map(keyOf)
-  for (const setting of settingsOf(section).filter((one) => !inBase.includes(keyOf(one)))) {
+  for (const setting of settingsOf(section)) {
     const key = keyOf(setting)
-    const home = homes.get(key) ?? section
-    homes.set(key, home)
+    const home = (inBase.includes(key) ? base : homes.get(key)) ?? section
+    if (!homes.has(key)) homes.set(key, home)
     if (home === section) own.push(setting)
     else shared.set(home, [...(shared.get(home) ?? []), setting.name])
   }
   const inherited = [...shared].map(([home, names]) => sharedWith(home, names))
-  if (base !== undefined) inherited.unshift(`Extends [${base}](#${anchor(base)}).`)
   const introduction = [usersOf(section), ...inherited].join(' ').trim()
-  return [`## ${section}`, introduction, ...tablesOf(section, own)]
+  return [`## ${section}`, introduction, ...listsOf(section, own)]
 }
 
-function tablesOf(section: string, settings: readonly ts.Symbol[]): string[] {
-  const tableOf = (rows: string[][]) => (rows.length > 0 ? table(['setting', 'meaning'], rows) : '')
-  const ordered = section === 'openStore' ? withFirst(usualSettings, settings) : settings
-  const rows = ordered.map((setting) => rowOf(section, setting))
-  // A call has too few settings for a table.
-  if (!(section in sectionsOfFunctions))
-    return [rows.map((row) => `- ${row.join(': ')}`).join('\n')]
-  if (section !== 'openStore') return [tableOf(rows)]
-  const { length } = usualSettings
-  const [usual, further] = [rows.slice(0, length), rows.slice(length)]
+function listsOf(section: string, settings: readonly ts.Symbol[]): string[] {
+  const listOf = (some: readonly ts.Symbol[]) => some.map((one) => itemOf(section, one)).join('\n')
+  if (section !== 'openStore') return [listOf(settings)]
+  const ordered = withFirst(usualSettings, settings)
   return [
     'Most programs need only these settings:',
-    tableOf(usual),
+    listOf(ordered.slice(0, usualSettings.length)),
     '### Further settings',
-    tableOf(further),
+    listOf(ordered.slice(usualSettings.length)),
   ]
 }
 

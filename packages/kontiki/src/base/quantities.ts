@@ -1,7 +1,7 @@
 /**
  * Parses durations, sizes, integers and booleans, for flags, variables, files and options. Each
  * parser returns null for text that it cannot read without a guess, such as `1,5s`; the caller
- * reports where the text was. docs/reference/commands.md lists the forms.
+ * reports where the text was. docs/reference/command-line.md lists the forms.
  */
 
 /** Removes spaces and quotes around a value. `docker --env-file` and cmd.exe pass them on. */

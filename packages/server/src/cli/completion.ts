@@ -39,7 +39,7 @@ export function completionCommand(name: string, load: ProgramLoader): Command {
   return new Command('completion')
     .description(
       'Prints a script that completes commands and options. In ~/.bashrc, write: ' +
-        `eval "$(${name} completion bash)". See docs/reference/commands.md.`,
+        `eval "$(${name} completion bash)". See docs/reference/command-line.md.`,
     )
     .addArgument(new Argument('<shell>', 'your shell').choices(Object.keys(scripts)))
     .argument('[words...]', 'for the script: print the candidates for the last of these words')
