@@ -42,6 +42,7 @@ interface SimOptions {
   readonly discovery?: true
   readonly onDisk?: true
   readonly programs?: true
+  readonly replica?: true
   readonly expectKnown?: true
   readonly allChecks?: true
   readonly jobs: number
@@ -116,6 +117,12 @@ export function simCommand(alpo: AlpoSimulation | null = null): Command {
       ).conflicts(['members', 'discovery', 'onDisk', 'foreign', 'workload', 'faults']),
     )
     .addOption(
+      new Option(
+        '--replica',
+        'test only openReplica (default: in addition, for every fourth seed)',
+      ).conflicts(['foreign', 'workload', 'faults']),
+    )
+    .addOption(
       new Option('--jobs <count>', 'number of threads that run seeds in parallel')
         .argParser(wholeNumber(1, jobsMax))
         .default(1)
@@ -160,7 +167,7 @@ function checkOptions(options: SimOptions, alpo: AlpoSimulation | null, command:
 
 /** Rejects options that ALPO does not have. */
 function checkForAlpo(
-  { faults, foreign, jobs, programs }: SimOptions,
+  { faults, foreign, jobs, programs, replica }: SimOptions,
   alpoFaults: readonly FaultKind[],
   command: Command,
 ): void {
@@ -168,6 +175,7 @@ function checkForAlpo(
   if (unknown !== undefined) command.error(`error: the simulation of ALPO has no fault ${unknown}`)
   if (foreign !== undefined) command.error('error: --foreign cannot be used with --protocol alpo')
   if (programs === true) command.error('error: --programs cannot be used with --protocol alpo')
+  if (replica === true) command.error('error: --replica cannot be used with --protocol alpo')
   if (jobs > 1) command.error('error: --jobs cannot be used with --protocol alpo')
 }
 
@@ -199,6 +207,7 @@ async function simulate(options: SimOptions, alpo: AlpoSimulation | null): Promi
     discovery: options.discovery ?? null,
     onDisk: options.onDisk ?? null,
     programs: options.programs ?? null,
+    replica: options.replica ?? null,
   }
   const summary = new Summary()
   const startedAt = performance.now()

@@ -8,6 +8,9 @@ import { KontikiError } from 'kontiki/internal/client'
 import { defineMachine } from 'kontiki/internal/library'
 import { ClusterError } from '../cluster-types.ts'
 import { openCluster } from '../open-cluster.ts'
+import { defineChecks } from '../sim/index.ts'
+
+const checking = defineChecks('deploys', ['a wrong migration loses nothing'])
 
 interface ShopState {
   orders: number
@@ -79,6 +82,7 @@ export async function runBadDeploys(
     }
     await cluster.settle()
     const found = await cluster.queries.counts()
+    checking('a wrong migration loses nothing')
     return `${found}` === `${orders},1` ? null : `${found} orders and migrations, not ${orders},1`
   })
 }

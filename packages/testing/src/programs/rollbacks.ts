@@ -6,8 +6,10 @@
 import { Random } from 'kontiki/internal/base/random.js'
 import { defineMachine } from 'kontiki/internal/library'
 import { openCluster } from '../open-cluster.ts'
+import { defineChecks } from '../sim/index.ts'
 import { problemOf } from './bad-deploys.ts'
 
+const checking = defineChecks('deploys', ['a new command works once all members have it'])
 const increment = (state: { count: number }): number => ++state.count
 const counter = defineMachine({
   version: 1,
@@ -61,6 +63,7 @@ export function runRollbacks(seed: number, trace: (line: string) => void): Promi
     cluster.restart(down)
     await cluster.settle()
     const expected = [1, count + 1, 0, 1]
+    checking('a new command works once all members have it')
     return `${found}` === `${expected}` ? null : `the first calls gave ${found}, not ${expected}`
   })
 }

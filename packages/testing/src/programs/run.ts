@@ -10,6 +10,7 @@ import {
   Damage,
   type Deployment,
   DiscoveryChecks,
+  extraSimulations,
   faultNamed,
   faultNames,
   HostWorld,
@@ -32,19 +33,26 @@ import { Members } from './members.ts'
 import { OperatorActions } from './operator.ts'
 import { drawOptions, type ProgramOptions } from './options.ts'
 import { Checks } from './program.ts'
+import { ReplicaWorld } from './replica-world.ts'
 import { runRollbacks } from './rollbacks.ts'
 import { checkSharedState } from './shared-state.ts'
 import { Stage } from './stage.ts'
 import { SharedMembers } from './workers.ts'
 
-const seedsPerProgramRun = 3
+const seedsPerRun = { programs: 3, replica: 4 }
+type Kind = keyof typeof seedsPerRun
 const eventsPerTurn = 64
 
-/** Like `runSeed`, but some seeds also get a simulation with user programs. */
+/** Like `runSeed`, but some seeds also simulate `openReplica`, or user programs. */
 export async function runWithPrograms(...given: Parameters<typeof runSeed>): Promise<RunResult> {
   const [seed, overrides] = given
-  const result = runSeed(...given)
-  if (result.failure !== null || !seedRunsPrograms(seed, overrides)) return result
+  let result = runSeed(...given)
+  if (includesRun('replica', result)) {
+    const replicas = new ReplicaWorld(seed, overrides.servers ?? 3)
+    await replicas.play()
+    result = withRun(result, 'replica', replicas)
+  }
+  if (!includesRun('programs', result)) return result
   const options = programOptions(seed, overrides)
   let stage!: Stage
   const world = new HostWorld({
@@ -57,26 +65,33 @@ export async function runWithPrograms(...given: Parameters<typeof runSeed>): Pro
   world.tell(`options: ${JSON.stringify(options)}`)
   await play(world, options.activities.includes('bank'))
   if (!world.isOver && options.hasUpgrade) await checkSharedState(stage, seed)
-  if (!world.isOver && options.hasUpgrade) {
-    const playDeploys = seed % 3 === 1 ? runRollbacks : runBadDeploys
+  const playDeploys = [runRollbacks, runBadDeploys][seed % 5]
+  if (!world.isOver && playDeploys !== undefined) {
     const problem = await playDeploys(seed, (line) => world.told.push(`deploys, ${line}`))
     if (problem !== null) stage.fail('promises are kept', problem)
   }
   // Remove the names of temporary directories, so that equal runs have equal traces.
   const told = world.told.map((line) => line.replace(/\S*kontiki-simulated-\w+/g, 'machines'))
-  const programs = { failure: world.failure, told }
+  const added = withRun(result, 'programs', world, told)
   await world.workloads.find((workload) => workload instanceof Databases)?.close()
-  const faults = faultNames.map((kind) => [
-    kind,
-    (result.faults[kind] ?? 0) + world.nemesis.count(kind),
-  ])
+  return added
+}
+
+function withRun(
+  result: RunResult,
+  kind: Kind,
+  world: HostWorld | ReplicaWorld,
+  told = world.told,
+): RunResult {
+  const { failure, nemesis } = world
+  const faults = faultNames.map((name) => [name, (result.faults[name] ?? 0) + nemesis.count(name)])
   return {
     ...result,
-    failure: programs.failure,
+    failure,
     clusterMs: result.clusterMs + world.now,
     events: result.events + world.events,
     faults: Object.fromEntries(faults),
-    programs,
+    [kind]: { failure, told },
   }
 }
 
@@ -95,11 +110,11 @@ export function missingDriver(): string | null {
   }
 }
 
-function seedRunsPrograms(seed: number, overrides: Overrides): boolean {
-  const { programs, members, discovery, onDisk, foreign, faults, workload } = overrides
-  if (programs != null) return programs
+function includesRun(kind: Kind, { seed, overrides, failure }: RunResult): boolean {
+  const { foreign, faults, workload } = overrides
   const isPlain = [foreign, faults, workload].every((wish) => wish == null)
-  return isPlain && !(members || discovery || onDisk) && seed % seedsPerProgramRun === 0
+  const isDefault = isPlain && !extraSimulations.some((name) => overrides[name])
+  return failure === null && (overrides[kind] ?? (isDefault && seed % seedsPerRun[kind] === 0))
 }
 
 export function createWorkloads(stage: Stage): [Deployment, ...Workload[]] {

@@ -15,7 +15,7 @@ const eventsShownMax = 80
 const eventsConsideredMax = 2000
 
 /** The additional simulations that some seeds run after that of the Raft core. */
-export const extraSimulations = ['members', 'discovery', 'onDisk', 'programs'] as const
+export const extraSimulations = ['members', 'discovery', 'onDisk', 'programs', 'replica'] as const
 
 const flagOf = (name: (typeof extraSimulations)[number]): string =>
   name === 'onDisk' ? 'on-disk' : name

@@ -46,7 +46,29 @@ describe('kontiki sim', () => {
     expect(again.filter((line) => /^ *\d+\.\d{3} /.test(line))).toEqual(events)
   })
 
+  test('--replica runs only openReplica, which every fourth seed also does by default', () => {
+    const run = (...more: string[]) => {
+      return JSON.parse(kontiki('sim', '--minutes', '0.01', '--json', ...more).out)
+    }
+    const check = 'replica: a storage opens after each write'
+    const only = run('--seed', '4', '--replica')
+    expect(only).toMatchObject({ failure: null, messages: 0 })
+    expect(only.checks[check]).toBeGreaterThan(0)
+    expect(run('--seed', '4').checks[check]).toBe(only.checks[check])
+    expect(run('--seed', '2').checks[check]).toBe(0)
+  })
+
+  test('--all-checks fails, and names only the checks that were never active', () => {
+    const { status, out } = kontiki('sim', '--seed', '1', '--replica', '--all-checks')
+    const verdict = out.trimEnd().split('\n').at(-1)
+    expect(status).toBe(1)
+    expect(verdict).toMatch(/^FAILED, never active: .*deploys: a wrong migration loses nothing/)
+    expect(verdict).not.toContain('replica: a storage opens')
+  })
+
   test.each([
+    [['--replica', '--faults', 'loss'], /cannot be used with/],
+    [['--replica', '--protocol', 'alpo'], /--replica cannot be used/],
     [['--faults', 'gremlins'], /no fault gremlins/],
     [['--minutes', '0'], /number of minutes/],
     [['--servers', '10'], /whole number from 1 to 9/],
