@@ -29,6 +29,7 @@ import { AccessControl } from './access.ts'
 import { runBadDeploys } from './bad-deploys.ts'
 import { Databases } from './databases.ts'
 import { Fleet } from './fleet.ts'
+import { withLimitsOfSeed } from './limits.ts'
 import { Members } from './members.ts'
 import { OperatorActions } from './operator.ts'
 import { drawOptions, type ProgramOptions } from './options.ts'
@@ -44,7 +45,11 @@ type Kind = keyof typeof seedsPerRun
 const eventsPerTurn = 64
 
 /** Like `runSeed`, but some seeds also simulate `openReplica`, or user programs. */
-export async function runWithPrograms(...given: Parameters<typeof runSeed>): Promise<RunResult> {
+export function runWithPrograms(...given: Parameters<typeof runSeed>): Promise<RunResult> {
+  return withLimitsOfSeed(given[0], () => runAll(...given))
+}
+
+async function runAll(...given: Parameters<typeof runSeed>): Promise<RunResult> {
   const [seed, overrides] = given
   let result = runSeed(...given)
   if (includesRun('replica', result)) {

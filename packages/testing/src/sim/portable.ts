@@ -24,6 +24,7 @@ export type { Exploration, Scope } from './explore/index.ts'
 export { defaultScope, explore } from './explore/index.ts'
 export type { GivenParts, HostSimulation, RunningHost } from './hosts/sim-host.ts'
 export { SimHost } from './hosts/sim-host.ts'
+export { drawLimits } from './limits.ts'
 export type {
   ConnectionOptions,
   SimProcess,

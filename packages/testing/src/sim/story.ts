@@ -3,6 +3,7 @@
  * one column for each server, and the command that repeats it.
  */
 import { coreFaultNames } from './faults/faults.ts'
+import { drawLimits } from './limits.ts'
 import type { RunResult } from './run.ts'
 import { traceHeading, traceLine, withoutIdleEvents } from './trace/trace.ts'
 import type { SimServer } from './world/machine.ts'
@@ -62,6 +63,7 @@ export function tellStory(result: RunResult, commit: string | null): string {
     `  seen     ${failure.detail}`,
     `  code     ${commit ?? 'unknown'}`,
     `  replay   ${replayCommand({ seed, overrides: replayed })} --trace`,
+    `  shrunk   ${[...drawLimits(seed)].map((limit) => limit.join('=')).join(' ') || 'no limit'}`,
     ...(told === undefined ? clusterLines(result) : ['', ...told.slice(-eventsShownMax)]),
   ]
   if (failure.stack !== null) lines.push('', failure.stack)
