@@ -6,6 +6,8 @@
 /** For each check, the number of times that it could have failed a run. */
 export type Activity = Readonly<Record<string, number>>
 
+export type Checking<Name> = (name: Name, applies?: boolean) => boolean
+
 const counters = new Map<string, { count: number }>()
 
 /**
@@ -15,7 +17,7 @@ const counters = new Map<string, { count: number }>()
 export function defineChecks<const Name extends string>(
   subject: string,
   names: readonly Name[],
-): (name: Name, applies?: boolean) => boolean {
+): Checking<Name> {
   const own = new Map(names.map((name) => [name, { count: 0 }]))
   for (const [name, counter] of own) counters.set(`${subject}: ${name}`, counter)
   return (name, applies = true) => {

@@ -38,11 +38,12 @@ import {
   type LogView,
   LogWithDroppedEntries,
   requireCommitted,
+  requireNoDecrease,
   requireQuorum,
   StateMachineSafety,
   VoteLedger,
 } from './figure-3-2.ts'
-import { InvariantError } from './invariant-error.ts'
+import { checking, InvariantError } from './invariant-error.ts'
 import { AppendedConfigurations, ConfigurationTracker, isQuorum } from './membership.ts'
 
 /** The checkers' view of a server. */
@@ -124,6 +125,7 @@ export class Checkers {
   /** Checks that no acknowledged data is missing after a restart. */
   restarted(id: ServerId, recovered: Recovered): void {
     const wrong = this.booksDisagree(id, recovered)
+    checking('restart', recovered.currentTerm > 0)
     if (wrong !== null) throw new InvariantError('durable data is kept', `on ${id}, ${wrong}`)
   }
 
@@ -283,6 +285,7 @@ export class Checkers {
    */
   #requireDurableOnQuorum(id: ServerId, entry: Entry): void {
     const { configurations } = this.#trackedServer(id)
+    checking('committed on a majority')
     const before = configurations.asOf(entry.index)
     if (isQuorum(before, this.#serversHolding(entry, before))) return
     const holders = this.#serversHolding(entry, configurations.newest)
@@ -312,10 +315,7 @@ export class Checkers {
 function checkSnapshot(seen: CheckedState, { snapshot }: RaftState, ledger: CommittedLedger): void {
   const lastIndex = snapshot?.lastIndex ?? 0
   if (snapshot === null || lastIndex === seen.snapshotIndex) return
-  if (lastIndex < seen.snapshotIndex) {
-    const what = `the snapshot of ${seen.id} went from ${seen.snapshotIndex} to ${lastIndex}`
-    throw new InvariantError('never backwards', what)
-  }
+  requireNoDecrease(seen.id, 'the snapshot', seen.snapshotIndex, lastIndex)
   seen.snapshotIndex = lastIndex
   requireCommitted(seen.id, lastIndex, snapshot.lastTerm, ledger)
 }

@@ -16,7 +16,7 @@ import {
   type Term,
 } from 'kontiki/internal/raft'
 import { type CheckedState, CommittedLedger, type LogView, requireCommitted } from './figure-3-2.ts'
-import { InvariantError } from './invariant-error.ts'
+import { checking, InvariantError, verify } from './invariant-error.ts'
 
 export class DurabilityTracker {
   readonly id: ServerId
@@ -107,7 +107,7 @@ export class DurabilityTracker {
     const isUnused = this.currentTerm === this.#rebuildTerm && lastTerm < this.#rebuildTerm
     const isRepeated =
       isUnused && rebuildTerm > this.#termBeforeRebuild && currentTerm === rebuildTerm
-    if (rebuildTerm <= this.#rebuildTerm && !isRepeated) return false
+    if (!checking('rebuild', rebuildTerm > this.#rebuildTerm || isRepeated)) return false
     if (currentTerm !== rebuildTerm || (rebuildTerm <= this.currentTerm && !isRepeated)) {
       const what = `${this.id} begins a new log in term ${rebuildTerm}, after ${this.currentTerm}`
       throw new InvariantError('durable data is kept', what)
@@ -191,12 +191,9 @@ export class DurabilityTracker {
         this.#truncatedInThisEvent.push(entry)
     }
     for (const entry of batch.entries) {
-      if (entry.index !== this.#entries.length + 1) {
-        throw new InvariantError(
-          'durable data is kept',
-          `${this.id} saves entry ${entry.index} after entry ${this.#entries.length}`,
-        )
-      }
+      const last = this.#entries.length
+      const gap = entry.index !== last + 1 && `saves entry ${entry.index} after entry ${last}`
+      verify('durable data is kept', gap && `${this.id} ${gap}`)
       this.#entries.push(entry)
     }
   }
@@ -276,7 +273,7 @@ export function checkDurableBeforeSent(
   const { from, to, term } = message
   // These requests promise nothing about the sender's state.
   if (message.kind === 'preVoteRequest' || message.kind === 'readIndexRequest') return
-  if (term > disk.currentTerm) {
+  if (checking('nothing sent before it is durable') && term > disk.currentTerm) {
     throw notDurableError(message, `its disk is in term ${disk.currentTerm}`)
   }
   switch (message.kind) {
@@ -348,7 +345,7 @@ export function checkEarlyCommit(
 ): void {
   // `offeredIndex` may be missing in a state that a user's test has built by hand.
   const index = role.kind === 'follower' ? (role.offeredIndex ?? 0) : 0
-  if (index <= commitIndex) return
+  if (!checking('commit offer', index > commitIndex)) return
   if (index <= log.lastIndex && log.termAt(index) === currentTerm) return
   throw new InvariantError(
     'true durable match',
@@ -383,6 +380,7 @@ export function checkMatchIndex(
     // acknowledged to this leader.
     if (disk.currentTerm > state.currentTerm) continue
     const term = log.termAt(matchIndex)
+    checking('true durable match')
     if (disk.holds(matchIndex, term)) continue
     // Without incarnations, a leader cannot detect an answer sent before the peer lost its data.
     if (peer.incarnation === null && disk.heldBeforeDataLoss(matchIndex, term)) continue

@@ -15,7 +15,7 @@ import {
   type ServerId,
   type Term,
 } from 'kontiki/internal/raft'
-import { InvariantError } from './invariant-error.ts'
+import { checking, InvariantError, verify } from './invariant-error.ts'
 import { isQuorum } from './membership.ts'
 
 /** A won election, with the winner's last log index and term before it appended its no-op. */
@@ -40,13 +40,9 @@ export class ElectionSafety {
   elected(election: WonElection): void {
     const { term, leaderId } = election
     const before = this.#elections.get(term)
-    if (before !== undefined) {
-      const who = before.leaderId === leaderId ? `${leaderId} a second time` : `${leaderId} as well`
-      throw new InvariantError(
-        'election safety',
-        `term ${term} was won by ${before.leaderId}, and now by ${who}`,
-      )
-    }
+    const who = before?.leaderId === leaderId ? `${leaderId} a second time` : `${leaderId} as well`
+    const what = `term ${term} was won by ${before?.leaderId}, and now by ${who}`
+    verify('election safety', before !== undefined && what)
     this.#elections.set(term, election)
     this.all.push(election)
     if (term > this.maxTerm) this.maxTerm = term
@@ -78,7 +74,7 @@ export function checkLeaderAppendOnly(
   leader: object | null,
   change: LogChange,
 ): void {
-  if (leader === null || change.removed.length === 0) return
+  if (!checking('leader append-only', leader !== null) || change.removed.length === 0) return
   throw new InvariantError(
     'leader append-only',
     `${seen.id} leads term ${seen.currentTerm} and cut its log from ${change.from} on ` +
@@ -138,7 +134,7 @@ export class LeaderCompleteness {
   }
 
   #requireEntry(election: WonElection, index: number): void {
-    if (index === 0) return
+    if (!checking('leader completeness', index > 0)) return
     const { entry, commitTerm } = this.#committedLedger.at(index)
     const { term, leaderId, lastIndex, lastTerm } = election
     if (this.#knownEntries.isIn(index, entry.term, lastIndex, lastTerm)) return
@@ -151,24 +147,18 @@ export class LeaderCompleteness {
 }
 
 // State Machine Safety (Figure 3.2): if a server has applied a log entry at a given index to its
-// state machine, no other server will ever apply a different log entry for the same index. The
-// entries that a server applies are combined into a hash, and there is one valid hash for each
-// index.
+// state machine, no other server will ever apply a different log entry for the same index.
 
 interface AppliedEntry {
   readonly entry: Entry
   readonly by: ServerId
-  readonly digest: number
-  /** Hash of all entries through this index. */
-  readonly hash: number
   /** The state machine's own digest; null if it was not computed. */
   machineDigest: number | null
 }
 
-/** The last index and the hash of the entries that a server has applied since its start. */
+/** The last index that a server has applied since its start. */
 interface AppliedState {
   lastApplied: LogIndex
-  hash: number
 }
 
 export class StateMachineSafety {
@@ -182,31 +172,19 @@ export class StateMachineSafety {
     entry: Entry,
     machineDigest: number | null = null,
   ): void {
-    if (entry.index !== state.lastApplied + 1) {
-      throw new InvariantError(
-        'state machine safety',
-        `${id} applies ${entryLabel(entry)} after entry ${state.lastApplied}`,
-      )
-    }
-    const first = this.#firstApplications[entry.index - 1]
-    if (first !== undefined && !isSameEntry(first.entry, entry)) {
-      throw new InvariantError(
-        'state machine safety',
-        `${id} applies ${entryLabel(entry)}, but ${first.by} has applied ` +
-          entryLabel(first.entry) +
-          (first.entry.term === entry.term ? ' with other contents' : ''),
-      )
-    }
-    const digest = first === undefined ? digestOf(entry) : first.digest
+    const isNext = entry.index === state.lastApplied + 1
+    if (!isNext) throw stateError(`${id} applies ${entryLabel(entry)} after entry ${state.lastApplied}`)
     state.lastApplied = entry.index
-    state.hash = mixHash(state.hash, digest)
-    if (first === undefined) {
-      this.#firstApplications.push({ entry, by: id, digest, hash: state.hash, machineDigest })
-    } else if (first.hash !== state.hash || digestsDiffer(first.machineDigest, machineDigest)) {
-      throw new InvariantError(
-        'state machine safety',
-        `after entry ${entry.index} the state of ${id} differs from that of ${first.by}`,
-      )
+    const first = this.#firstApplications[entry.index - 1]
+    checking('state machine safety', first !== undefined)
+    if (first === undefined) this.#firstApplications.push({ entry, by: id, machineDigest })
+    else if (!isSameEntry(first.entry, entry)) {
+      const contents = first.entry.term === entry.term ? ' with other contents' : ''
+      const other = entryLabel(first.entry) + contents
+      throw stateError(`${id} applies ${entryLabel(entry)}, but ${first.by} has applied ${other}`)
+    } else if (digestsDiffer(first.machineDigest, machineDigest)) {
+      const what = `the state of ${id} differs from that of ${first.by}`
+      throw stateError(`after entry ${entry.index} ${what}`)
     } else first.machineDigest ??= machineDigest
   }
 
@@ -217,19 +195,14 @@ export class StateMachineSafety {
   restored(id: ServerId, state: AppliedState, index: LogIndex, machineDigest: number | null): void {
     const first = this.#firstApplications[index - 1]
     if (first === undefined || index < state.lastApplied) {
-      throw new InvariantError(
-        'state machine safety',
-        `${id} restores the state after entry ${index}, but has applied ${state.lastApplied}`,
-      )
+      const what = `${id} restores the state after entry ${index}`
+      throw stateError(`${what}, but has applied ${state.lastApplied}`)
     }
-    if (digestsDiffer(first.machineDigest, machineDigest)) {
-      throw new InvariantError(
-        'state machine safety',
-        `${id} restores another state after entry ${index} than ${first.by} had there`,
-      )
+    if (checking('restored state') && digestsDiffer(first.machineDigest, machineDigest)) {
+      const what = `${id} restores another state after entry ${index}`
+      throw stateError(`${what} than ${first.by} had there`)
     }
     state.lastApplied = index
-    state.hash = first.hash
   }
 }
 
@@ -237,18 +210,8 @@ function digestsDiffer(digest: number | null, other: number | null): boolean {
   return digest !== null && other !== null && digest !== other
 }
 
-/** The FNV-1a hash of an entry. */
-function digestOf(entry: Entry): number {
-  let hash = mixHash(mixHash(0x811c9dc5, entry.index), entry.term)
-  for (let i = 0; i < entry.command.length; i++) {
-    hash = Math.imul(hash ^ (entry.command[i] as number), 0x01000193)
-  }
-  return hash | 0
-}
-
-function mixHash(hash: number, value: number): number {
-  const mixed = Math.imul(hash ^ value, 0x01000193)
-  return (mixed ^ (mixed >>> 13)) | 0
+function stateError(detail: string): InvariantError {
+  return new InvariantError('state machine safety', detail)
 }
 
 // currentTerm, commitIndex and lastApplied only grow while a server runs. A restart may set the
@@ -256,29 +219,16 @@ function mixHash(hash: number, value: number): number {
 
 /** Checks that term and indexes have not decreased. Stores the term and lastApplied in `seen`. */
 export function checkMonotonicState(seen: CheckedState, state: RaftState): void {
-  if (state.currentTerm < seen.currentTerm) {
-    throw regressionError(seen, 'currentTerm', seen.currentTerm, state.currentTerm)
-  }
-  if (state.commitIndex < seen.commitIndex) {
-    throw regressionError(seen, 'commitIndex', seen.commitIndex, state.commitIndex)
-  }
-  if (state.lastApplied < seen.lastApplied) {
-    throw regressionError(seen, 'lastApplied', seen.lastApplied, state.lastApplied)
-  }
+  requireNoDecrease(seen.id, 'currentTerm', seen.currentTerm, state.currentTerm)
+  requireNoDecrease(seen.id, 'commitIndex', seen.commitIndex, state.commitIndex)
+  requireNoDecrease(seen.id, 'lastApplied', seen.lastApplied, state.lastApplied)
   seen.currentTerm = state.currentTerm
   seen.lastApplied = state.lastApplied
 }
 
-function regressionError(
-  seen: CheckedState,
-  what: string,
-  before: number,
-  now: number,
-): InvariantError {
-  return new InvariantError(
-    'never backwards',
-    `${what} of ${seen.id} went from ${before} to ${now}`,
-  )
+export function requireNoDecrease(id: ServerId, what: string, before: number, now: number): void {
+  if (now === before) return
+  verify('never backwards', now < before && `${what} of ${id} went from ${before} to ${now}`)
 }
 
 /**
@@ -336,7 +286,7 @@ export function requireCommitted(
   lastTerm: Term,
   ledger: CommittedLedger,
 ): void {
-  if (lastIndex === 0) return
+  if (!checking('snapshots cover what is committed', lastIndex > 0)) return
   const isCommitted = lastIndex <= ledger.lastIndex
   if (isCommitted && ledger.at(lastIndex).entry.term === lastTerm) return
   const what = isCommitted ? `which is committed in another term` : 'which is not committed'
@@ -366,18 +316,14 @@ export interface LogView {
 interface KnownEntry {
   readonly entry: Entry
   readonly prevTerm: Term
-  /** The next known entry with the same index and a different term. */
-  readonly next: KnownEntry | null
 }
 
 export class KnownEntries {
-  /** For each index, a linked list of the entries seen there. Element 0 stays empty. */
-  readonly #listHeads: (KnownEntry | null)[] = [null]
+  /** For each index, the entries seen there. */
+  readonly #entries: KnownEntry[][] = []
 
   get(index: LogIndex, term: Term): KnownEntry | null {
-    let known = this.#listHeads[index] ?? null
-    while (known !== null && known.entry.term !== term) known = known.next
-    return known
+    return this.#entries[index]?.find(({ entry }) => entry.term === term) ?? null
   }
 
   /**
@@ -387,17 +333,12 @@ export class KnownEntries {
   see(id: string, entry: Entry, prevTerm: Term): KnownEntry {
     const known = this.get(entry.index, entry.term)
     if (known === null) {
-      while (this.#listHeads.length <= entry.index) this.#listHeads.push(null)
-      const added = { entry, prevTerm, next: this.#listHeads[entry.index] as KnownEntry | null }
-      this.#listHeads[entry.index] = added
+      const added = { entry, prevTerm }
+      this.#entries[entry.index] = [added, ...(this.#entries[entry.index] ?? [])]
       return added
     }
-    if (!isSameEntry(known.entry, entry)) {
-      throw new InvariantError(
-        'log matching',
-        `${id} has ${entryLabel(entry)} with other contents than before`,
-      )
-    }
+    const isSame = isSameEntry(known.entry, entry)
+    verify('log matching', !isSame && `${id} has ${entryLabel(entry)} with other contents than before`)
     if (known.prevTerm !== prevTerm) {
       throw new InvariantError(
         'log matching',
@@ -450,7 +391,7 @@ export class CheckedState {
   durableIndex: LogIndex = 0
   /** The greatest matchIndex seen for each peer during the current leadership. */
   readonly matchIndex: Map<Peer, LogIndex> = new Map()
-  readonly applied: AppliedState = { lastApplied: 0, hash: 0 }
+  readonly applied: AppliedState = { lastApplied: 0 }
   #epoch = 0
   /** The log at the last check. It shares its entry objects with the server's log. */
   readonly #log: Entry[] = []
@@ -518,7 +459,7 @@ export class CommittedLedger {
       return true
     }
     const before = this.at(entry.index)
-    if (before.entry.term !== entry.term) {
+    if (checking('committed for good') && before.entry.term !== entry.term) {
       throw new InvariantError(
         'committed for good',
         `${id} regards ${entryLabel(entry)} as committed, but ` +
@@ -548,7 +489,7 @@ export class CommittedLedger {
    * if it has received only a part of the old leader's log.
    */
   removed(id: ServerId, entry: Entry, log: LogView, from: LogIndex): void {
-    if (entry.index > this.#committedEntries.length) return
+    if (!checking('truncation', entry.index <= this.#committedEntries.length)) return
     const { entry: committed, commitTerm } = this.at(entry.index)
     if (committed.term !== entry.term || log.matches(entry.index, entry.term)) return
     const replacedTo = Math.min(entry.index, log.lastIndex)
@@ -571,21 +512,13 @@ export class VoteLedger {
   readonly #votesBeforeDataLoss: [voter: ServerId, votes: Map<Term, ServerId>][] = []
 
   vote(voter: ServerId, term: Term, candidate: ServerId): void {
-    let votes = this.#votes.get(voter)
-    if (votes === undefined) {
-      votes = new Map()
-      this.#votes.set(voter, votes)
-    }
-    const before = votes.get(term)
-    if (before === undefined) {
-      votes.set(term, candidate)
-    } else if (before !== candidate) {
-      throw new InvariantError(
-        'one vote per term',
-        `in term ${term}, ${voter} has voted for ${before} and now votes for ${candidate}`,
-      )
-    }
+    const votes = this.#votes.get(voter) ?? new Map<Term, ServerId>()
+    const before = votes.get(term) ?? candidate
+    const what = `in term ${term}, ${voter} has voted for ${before} and now votes for ${candidate}`
+    verify('one vote per term', before !== candidate && what)
+    this.#votes.set(voter, votes.set(term, candidate))
   }
+
   /** Starts new records for a server that has lost its data. */
   emptied(voter: ServerId): void {
     const votes = this.#votes.get(voter)

@@ -2,24 +2,38 @@
  * The error that a checker throws. It has the name of the invariant, and one or two sentences about
  * what was observed.
  */
+import { type Checking, defineChecks } from './activity.ts'
+
+const invariants = [
+  'election safety',
+  'leader append-only',
+  'log matching',
+  'leader completeness',
+  'state machine safety',
+  'one vote per term',
+  'committed for good',
+  'committed on a majority',
+  'configurations overlap',
+  'true durable match',
+  'never backwards',
+  'nothing sent before it is durable',
+  'durable data is kept',
+  'snapshots cover what is committed',
+] as const
 
 /** Every checked invariant. The first five are those of Figure 3.2. */
-export type Invariant =
-  | 'election safety'
-  | 'leader append-only'
-  | 'log matching'
-  | 'leader completeness'
-  | 'state machine safety'
-  | 'one vote per term'
-  | 'committed for good'
-  | 'committed on a majority'
-  | 'configurations overlap'
-  | 'true durable match'
-  | 'never backwards'
-  | 'nothing sent before it is durable'
-  | 'durable data is kept'
-  | 'last whole copy is kept'
-  | 'snapshots cover what is committed'
+export type Invariant = (typeof invariants)[number] | 'last whole copy is kept'
+
+/** The checks of these events are also counted separately, because the events are rare. */
+const rareEvents = ['restart', 'rebuild', 'restored state', 'truncation', 'commit offer'] as const
+
+type CheckName = Invariant | (typeof rareEvents)[number]
+export const checking: Checking<CheckName> = defineChecks<CheckName>('Raft', [...invariants, ...rareEvents])
+
+/** Counts a check of an invariant, and throws if it has found a problem. */
+export function verify(invariant: Invariant, problem: string | false): void {
+  if (checking(invariant) && problem !== false) throw new InvariantError(invariant, problem)
+}
 
 /** A violated guarantee, with what was observed. */
 export interface Breach {

@@ -13,7 +13,7 @@ import {
   type ServerId,
 } from 'kontiki/internal/raft'
 import type { CommittedLedger, LogView } from './figure-3-2.ts'
-import { InvariantError } from './invariant-error.ts'
+import { checking, InvariantError } from './invariant-error.ts'
 
 /** All configurations that any leader has appended, whether or not they were committed. */
 export class AppendedConfigurations {
@@ -109,7 +109,7 @@ export class ConfigurationTracker {
     const { configuration } = this.#loggedConfigurations[at] as LoggedConfiguration
     const before = this.#loggedConfigurations[at - 1] as LoggedConfiguration
     const place = `at ${entry.index}@${entry.term}`
-    if (!isCommitted(before, ledger)) {
+    if (checking('configurations overlap') && !isCommitted(before, ledger)) {
       this.#fail(`appends a configuration ${place} before the one at ${before.index} is committed`)
     }
     if (ledger.lastIndex < leader.firstIndexOfTerm) {

@@ -6,7 +6,20 @@
 import { assert } from 'kontiki/internal/base/assert.js'
 import type { Random } from 'kontiki/internal/base/random.js'
 import type { ReadFile, TemporaryFile } from 'kontiki/internal/ports'
+import { defineChecks } from '../checkers/index.ts'
 import type { Schedule, SimDisk } from './disk.ts'
+
+const diskRules = [
+  'a write stays inside its file',
+  'a closed file is not used',
+  'two writes in flight do not overlap',
+  'a file is synced before it is renamed',
+] as const
+const checking = defineChecks('disk', diskRules)
+
+export function requireRule(rule: (typeof diskRules)[number], holds: boolean): void {
+  assert(checking(rule) && holds, rule)
+}
 
 /** Size of a sector, which a disk writes as a unit. */
 export const sectorBytes = 512
@@ -45,6 +58,10 @@ export class SectorFile {
     return this.#bytes.slice(from, to)
   }
 
+  isSyncedAt(position: number): boolean {
+    return !this.#olderVersions.has(firstSector(position))
+  }
+
   /** Extends the file with zeros that are not durable yet. */
   grow(size: number): void {
     if (size <= this.#bytes.length) return
@@ -52,7 +69,7 @@ export class SectorFile {
     bytes.set(this.#bytes)
     const before = this.#bytes.length
     this.#bytes = bytes
-    for (let sector = firstSector(before); sector <= lastSector(0, size); sector++) {
+    for (const sector of sectorsOf(before, size - before)) {
       if (this.#olderVersions.has(sector) || sector * sectorBytes < before) continue
       const at = sector * sectorBytes
       this.#olderVersions.set(sector, [bytes.slice(at, at + sectorBytes)])
@@ -63,11 +80,7 @@ export class SectorFile {
   write(bytes: Uint8Array, position: number): void {
     if (bytes.length === 0) return
     this.#requireInside(position + bytes.length)
-    for (
-      let sector = firstSector(position);
-      sector <= lastSector(position, bytes.length);
-      sector++
-    ) {
+    for (const sector of sectorsOf(position, bytes.length)) {
       this.#sectorsWithFailedSync.delete(sector)
       const at = sector * sectorBytes
       const content = this.#bytes.slice(at, at + sectorBytes)
@@ -81,7 +94,7 @@ export class SectorFile {
   /** Makes a range durable, except for sectors whose sync has failed before. */
   sync(position: number, length: number): void {
     if (this.#olderVersions.size === 0) return
-    for (let sector = firstSector(position); sector <= lastSector(position, length); sector++) {
+    for (const sector of sectorsOf(position, length)) {
       if (!this.#sectorsWithFailedSync.has(sector)) this.#olderVersions.delete(sector)
     }
   }
@@ -91,11 +104,7 @@ export class SectorFile {
     this.#requireInside(position + bytes.length)
     this.#bytes.set(bytes, position)
     if (this.#olderVersions.size === 0) return
-    for (
-      let sector = firstSector(position);
-      sector <= lastSector(position, bytes.length);
-      sector++
-    ) {
+    for (const sector of sectorsOf(position, bytes.length)) {
       this.#sectorsWithFailedSync.delete(sector)
       this.#olderVersions.delete(sector)
     }
@@ -103,7 +112,7 @@ export class SectorFile {
 
   /** Records that the sync of a range has failed. */
   syncFails(position: number, length: number): void {
-    for (let sector = firstSector(position); sector <= lastSector(position, length); sector++) {
+    for (const sector of sectorsOf(position, length)) {
       if (this.#olderVersions.has(sector)) this.#sectorsWithFailedSync.add(sector)
     }
   }
@@ -134,7 +143,7 @@ export class SectorFile {
 
   #requireInside(end: number): void {
     if (this.#wasTruncated) this.grow(end)
-    assert(end <= this.#bytes.length, 'a write stays inside its file')
+    requireRule('a write stays inside its file', end <= this.#bytes.length)
   }
 
   /** Truncates the file, durably. A process that has it open can extend it again. */
@@ -159,8 +168,8 @@ function firstSector(position: number): number {
   return Math.floor(position / sectorBytes)
 }
 
-function lastSector(position: number, length: number): number {
-  return Math.floor((position + length - 1) / sectorBytes)
+function* sectorsOf(position: number, length: number): Generator<number> {
+  for (let at = firstSector(position); at * sectorBytes < position + length; at++) yield at
 }
 
 // Snapshot files. One class writes under a temporary name and then renames the file, and the other
@@ -174,6 +183,7 @@ export class SimTemporaryFile implements TemporaryFile {
   readonly #temporaryName: string
   readonly #file: SectorFile = new SectorFile(new Uint8Array(0))
   #isPublished = false
+  readonly #writes = { begun: 0, done: 0, synced: 0 }
 
   constructor(disk: SimDisk, schedule: Schedule, temporary: string) {
     if (disk.lacksSpaceFor(1)) throw disk.error('ENOSPC', `making ${temporary}`)
@@ -187,7 +197,9 @@ export class SimTemporaryFile implements TemporaryFile {
     const disk = this.#disk
     const put = (share: number): void => writeSomeSectors(disk, this.#file, bytes, position, share)
     const end = position + bytes.reduce((sum, { length }) => sum + length, 0)
+    this.#writes.begun += 1
     const finish = (): void => {
+      this.#writes.done += 1
       const lacksRoom = disk.lacksSpaceFor(end - this.#file.size)
       const isBroken = lacksRoom || disk.takeFailure()
       put(isBroken ? disk.random.float() : 1)
@@ -204,13 +216,14 @@ export class SimTemporaryFile implements TemporaryFile {
 
   sync(done: Done): void {
     const disk = this.#disk
-    const { size } = this.#file
+    const [{ size }, writesDone] = [this.#file, this.#writes.done]
     const finish = (): void => {
       if (disk.takeFailure()) {
         this.#file.syncFails(0, size)
         done(disk.error('EIO', 'syncing a temporary file'))
         return
       }
+      this.#writes.synced = Math.max(this.#writes.synced, writesDone)
       if (!disk.isLying) this.#file.sync(0, size)
       done(null)
     }
@@ -221,6 +234,7 @@ export class SimTemporaryFile implements TemporaryFile {
   }
 
   publish(name: string, done: Done): void {
+    requireRule('a file is synced before it is renamed', this.#writes.synced === this.#writes.begun)
     const disk = this.#disk
     const rename = (): void => {
       disk.files.delete(this.#temporaryName)
@@ -270,7 +284,7 @@ export class SimReadFile implements ReadFile {
     length: number,
     done: (error: Error | null, bytes: Uint8Array | null) => void,
   ): void {
-    assert(!this.#isClosed, 'a file that was closed is not read')
+    requireRule('a closed file is not used', !this.#isClosed)
     const disk = this.#disk
     const finish = (): void => {
       if (disk.isUnreadable) done(disk.error('EIO', 'reading'), null)

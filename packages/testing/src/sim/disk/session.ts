@@ -2,7 +2,6 @@
  * The `Disk` port of one process on a simulated disk. Callbacks run only while the process lives.
  * If the process ends during an operation, a random part of the operation takes effect.
  */
-import { assert } from 'kontiki/internal/base/assert.js'
 import {
   type Disk,
   type DiskFile,
@@ -11,7 +10,7 @@ import {
   temporarySuffix,
 } from 'kontiki/internal/ports'
 import { ProcessEnded, type Schedule, type SimDisk } from './disk.ts'
-import { SectorFile, SimReadFile, SimTemporaryFile, writeSomeSectors } from './files.ts'
+import { requireRule, SectorFile, SimReadFile, SimTemporaryFile, writeSomeSectors } from './files.ts'
 
 type Done = (error: Error | null) => void
 
@@ -172,13 +171,13 @@ class OpenFile implements DiskFile {
     isDurable: boolean,
     done: Done,
   ): void {
-    assert(!this.#isClosed, 'a file that was closed is not written to')
+    requireRule('a closed file is not used', !this.#isClosed)
     const disk = this.#disk
     const file = this.#file
     const range = { start: position, end: position + totalLength(bytes) }
-    for (const { start, end } of this.#writesInFlight) {
-      assert(end <= range.start || range.end <= start, 'two writes in flight do not overlap')
-    }
+    const others = [...this.#writesInFlight]
+    const isApart = others.every(({ start, end }) => end <= range.start || range.end <= start)
+    requireRule('two writes in flight do not overlap', isApart)
     this.#writesInFlight.add(range)
     const finish = (): void => {
       this.#writesInFlight.delete(range)
