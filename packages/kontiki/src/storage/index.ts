@@ -60,4 +60,5 @@ export {
 export type { SalvagedEntry, SalvagedLog } from './salvage.ts'
 export { salvageLog } from './salvage.ts'
 export type { SegmentedLog } from './segmented-log.ts'
+export { segmentName } from './segments.ts'
 export * from './small-files.ts'

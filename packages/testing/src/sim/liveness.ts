@@ -15,6 +15,7 @@ import {
   membersAmong,
 } from './world/damage-policy.ts'
 import type { SimServer } from './world/machine.ts'
+import { verify } from './world/rules.ts'
 import { ttlSecondsMax } from './world/sim-client.ts'
 import type { Director, World } from './world/world.ts'
 
@@ -68,7 +69,7 @@ const permanentFaults: Readonly<
 }
 
 /** The faults that prevent a server from disturbing the healed servers with a higher term. */
-const faultsThatSilenceServer: readonly string[] = ['down', 'cut off', 'mute', 'paused']
+const silencingFaults: readonly string[] = ['down', 'cut off', 'mute', 'paused']
 
 /** Runs the phase and returns how long the recovery took; null if it failed. */
 export function runLiveness(world: World): Milliseconds | null {
@@ -77,14 +78,14 @@ export function runLiveness(world: World): Milliseconds | null {
   const without = random.chance(0.5) ? currentLeader(world) : null
   const healed = drawHealedServers(world, random, without)
   const rest = world.servers.filter((server) => !healed.includes(server))
-  const ways = rest.map((server) => applyPermanentFault(world, random, server, healed))
+  for (const server of rest) applyPermanentFault(world, random, server, healed)
   healServers(world, healed)
   world.director = restartingDirector(world, healed)
   const healedMs = awaitRecovery(world, random, healed)
-  const isQuiet = ways.every((way) => faultsThatSilenceServer.includes(way))
+  const isQuiet = rest.every(({ id }) => silencingFaults.some((way) => world.faults.has(id, way)))
   if (healedMs !== null && isQuiet && allAreMembers(world, healed)) {
     requireStableLeader(world, random.pick(healed))
-    requireEndOfLeases(world)
+    if (world.clients !== null) requireEndOfLeases(world)
   }
   return healedMs
 }
@@ -109,12 +110,8 @@ function requireStableLeader(world: World, one: SimServer): void {
   const leader = currentLeader(world)
   if (leader !== null && leader !== one) one.loseConnection(leader)
   world.run(world.now + stableLeaderTimeouts * timeoutMs)
-  if (world.failure !== null || world.observer.elections === elections) return
-  world.fail(
-    'liveness',
-    'all healed servers worked and no other server could disturb them, but ' +
-      `${world.leader?.id} was elected within ${stableLeaderTimeouts} election timeouts`,
-  )
+  const what = `${world.leader?.id} was elected, although no server could disturb the leader`
+  verify(world, 'an undisturbed leader stays', world.observer.elections > elections && what)
 }
 
 /** The longest election timeout in force. Faults may have lengthened it. */
@@ -129,7 +126,7 @@ function requireEndOfLeases(world: World): void {
   let until = Number.POSITIVE_INFINITY
   while (world.failure === null && world.now < until) {
     const leases = world.clients?.leases.existing ?? []
-    if (leases.length === 0) return
+    if (leases.length === 0) break
     // Extend the deadline for each new lease: a slow cluster can still be granting some, and a busy
     // leader has to repeat its revocations.
     const count = seen.size
@@ -137,9 +134,9 @@ function requireEndOfLeases(world: World): void {
     if (seen.size > count) until = world.now + leaseExpiryMaxMs + leases.length * revokeRetryMs
     world.run(world.now + revokeRetryMs / 10)
   }
-  if (world.failure !== null) return
-  const remaining = world.clients?.leases.existing.join(', ')
-  world.fail('leases last', `these leases have not ended after their time: ${remaining}`)
+  const remaining = world.clients?.leases.existing.join(', ') ?? ''
+  const what = remaining && `these leases have not ended after their time: ${remaining}`
+  verify(world, 'an abandoned lease ends', what)
 }
 
 function awaitRecovery(
@@ -162,13 +159,14 @@ function awaitRecovery(
     }
     const unsettled = pendingRequestsOf(healed)
     world.run(world.now + timeoutMs / 4)
-    if (hasRecovered(world, healed, probes)) return world.now - began
+    if (hasRecovered(world, healed, probes)) break
     if (progressOf(healed) > progress || pendingRequestsOf(healed) < unsettled)
       progressAt = world.now
     progress = Math.max(progress, progressOf(healed))
   }
-  if (world.failure === null) failLiveness(world, healed, probes)
-  return null
+  const isStuck = !hasRecovered(world, healed, probes)
+  verify(world, 'a healed quorum recovers', isStuck && describeStall(healed, probes.length))
+  return isStuck ? null : world.now - began
 }
 
 /** Whether to send another test command: none is committed, or pending and sent after `since`. */
@@ -194,7 +192,7 @@ function applyPermanentFault(
   random: Random,
   server: SimServer,
   healed: readonly SimServer[],
-): string {
+): void {
   const drawn = server.isUp ? random.pick(Object.keys(permanentFaults)) : 'down'
   // A leader with a full disk cannot hand over to a server that speaks only the course's protocol.
   const { servers, foreign } = world.options
@@ -206,7 +204,7 @@ function applyPermanentFault(
   // Reset the clock's speed. Without pre-vote, a server that receives nothing and always times out
   // first gets each term's votes and blocks recovery (topology-deaf-server-without-pre-vote.txt).
   if (world.options.raft.preVote !== true) server.clock.setRate(1)
-  return way
+  world.faults.addOutage(server.id, way, () => true)
 }
 
 function healServers(world: World, healed: readonly SimServer[]): void {
@@ -276,18 +274,16 @@ function hasRecovered(
   return !isHealthy || (done.length === asked.length && !isJoint(configuration))
 }
 
-function failLiveness(world: World, healed: readonly SimServer[], probes: readonly Probe[]): void {
+function describeStall(healed: readonly SimServer[], asked: number): string {
   const servers = healed.map(({ id, life }) => {
     if (life === null) return `${id} is down`
     const { role, currentTerm, commitIndex, lastApplied, log } = life.state
     const place = `log to ${log.lastIndex}, commit ${commitIndex}, applied ${lastApplied}`
     return `${id} is ${role.kind} of term ${currentTerm}, ${place}, ${life.pendingCount} unsettled`
   })
-  const asked = probes.length
-  world.fail(
-    'liveness',
+  return (
     `the cluster has not recovered ${timeoutsWithoutProgressMax} election timeouts after ` +
-      `${healed.map(({ id }) => id).join(', ')} were healed, with ${asked} new proposals: ` +
-      servers.join('; '),
+    `${healed.map(({ id }) => id).join(', ')} were healed, with ${asked} new proposals: ` +
+    servers.join('; ')
   )
 }

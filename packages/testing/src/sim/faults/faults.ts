@@ -221,10 +221,13 @@ const faults: readonly Fault[] = [
     strike: (nemesis: RaftNemesis) => {
       const server = pickServerToDamage(nemesis)
       if (server === null) return
+      nemesis.world.damagePolicy.damage(server.place, 'bitFlips')
       for (let flips = nemesis.random.pick([1, 1, 1, 3, 10]); flips > 0; flips--) {
         const where = server.disk.flipBit()
         if (where !== null) nemesis.note('bitFlips', server.place, `a bit flips in ${where}`)
       }
+      // Most damage is found only at a start.
+      if (nemesis.random.chance(0.5)) nemesis.crash(server, 'kill', 'kills')
     },
   },
   ...repairFaults,
@@ -235,6 +238,7 @@ const faults: readonly Fault[] = [
       const server = pickServerToDamage(nemesis)
       if (server === null) return
       nemesis.note('lostDisks', server.place, 'its disk is lost with all data')
+      nemesis.world.damagePolicy.damage(server.place, 'lostDisks')
       server.isRetired = true
       if (server.isUp) server.crash('power')
       server.disk.wipe()
@@ -426,14 +430,12 @@ function lagFollowers(nemesis: RaftNemesis, forMs: Milliseconds): void {
   })
 }
 
-/** Picks a server whose disk may lose data, and marks it as damaged; null if there is none. */
+/** Picks a server whose disk may lose data; null if there is none. */
 function pickServerToDamage({ random, world }: RaftNemesis): SimServer | null {
   const { damagePolicy, servers } = world
   if (damagePolicy.frail.length === 0) return null
   const server = servers[random.pick(damagePolicy.frail)] as SimServer
-  if (server.isRetired) return null
-  damagePolicy.damage(server.place)
-  return server
+  return server.isRetired ? null : server
 }
 
 /** Selects about half of the clients and of the servers. */

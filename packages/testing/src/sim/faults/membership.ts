@@ -106,7 +106,7 @@ export function emptyDirectory(nemesis: RaftNemesis): void {
   const { damagePolicy } = world
   if (damagePolicy.frail.length === 0) return
   const server = world.servers[random.pick(damagePolicy.frail)] as SimServer
-  damagePolicy.damage(server.place)
+  nemesis.record(server.place, 'emptiedDisks', () => !server.isUp)
   nemesis.note('emptiedDisks', server.place, 'its data directory is emptied')
   server.empty()
   nemesis.startLater(server)

@@ -1,13 +1,17 @@
 /**
  * Checks the results of clients: every command happens exactly once, answers are correct, and
- * leases last for their TTL. This file also checks that an entry has the same outcome on all
- * servers, and defines the state machine that the simulated servers run.
+ * leases last for their TTL. This file also has a model of the sessions, and defines
+ * the state machine that the simulated servers run.
  */
 
 import { bytesEqual } from 'kontiki/internal/base/bytes.js'
 import type { Steps } from 'kontiki/internal/base/steps.js'
 import type { Entry, LogIndex, Milliseconds, Term } from 'kontiki/internal/raft'
-import type { ApplyContext, Outcome } from 'kontiki/internal/state-machine'
+import {
+  type ApplyContext,
+  decodeSessionCommand,
+  defaultSessionRules,
+} from 'kontiki/internal/state-machine'
 import {
   encodeStoreRequest,
   encodeStoreResult,
@@ -24,9 +28,8 @@ import {
   StoreHistory,
   type StoreState,
 } from '../../linearizability/index.ts'
-
-/** Reports a violation. */
-export type ReportViolation = (what: string) => void
+import { type Rule, verify } from './rules.ts'
+import type { World } from './world.ts'
 
 const serialBytes = 4
 
@@ -80,13 +83,13 @@ export class SerialOracle {
   readonly #writes: Write[] = []
   readonly #states: StateAtIndex[] = [{ index: 0, state: emptyStore }]
   readonly #leases: LeaseExpiryCheck
-  readonly #reportViolation: ReportViolation
+  readonly #world: World
   /** The highest index reported to any client by a write or an up-to-date read. */
   highestAcknowledgedIndex: LogIndex = 0
 
-  constructor(leases: LeaseExpiryCheck, complain: ReportViolation) {
+  constructor(leases: LeaseExpiryCheck, world: World) {
     this.#leases = leases
-    this.#reportViolation = complain
+    this.#world = world
   }
 
   get nextSerial(): number {
@@ -106,114 +109,94 @@ export class SerialOracle {
     return { write, command: numbered(serial, request, throws) }
   }
 
-  /** Checks a command that a server applies. */
-  execute(
-    server: string,
-    serial: number,
-    { index, term }: ApplyContext,
-    response: Uint8Array,
-  ): void {
+  /** Begins a command on a server. Returns the check for its response. */
+  begin(server: string, serial: number, { index, term }: ApplyContext): ResponseCheck {
     const write = this.#writes[serial - 1]
-    if (write === undefined) {
-      this.#reportViolation(`${server} executes a command at ${index} that no client sent`)
-    } else if (write.index === 0) {
-      this.#checkFirstExecution(server, write, index, term, response)
-    } else if (write.index !== index) {
-      this.#reportViolation(
-        `${server} executes write ${serial} at ${index}, but it was executed at ${write.index}`,
-      )
-    } else if (!bytesEqual(write.response as Uint8Array, response)) {
-      this.#reportViolation(
-        `${server} has another response to write ${serial} at ${index} than the other servers`,
-      )
-    }
+    if (write?.index === 0) this.#executeInModel(write, index, term)
+    return (response) => this.#compare(`${server} executes`, serial, index, response)
   }
 
   acknowledged(write: Write, index: LogIndex, response: Uint8Array): void {
-    write.status = 'acknowledged'
-    if (write.throws) {
-      this.#reportViolation(
-        `write ${write.serial} is acknowledged, but the state machine threw an error`,
-      )
-    } else if (write.index === 0) {
-      this.#reportViolation(`write ${write.serial} is acknowledged, but no server has executed it`)
-    } else if (write.index !== index) {
-      this.#reportViolation(
-        `write ${write.serial} is acknowledged at ${index}, but was executed at ${write.index}`,
-      )
-    } else if (!bytesEqual(write.response as Uint8Array, response)) {
-      this.#reportViolation(`write ${write.serial} is acknowledged with another write's response`)
-    }
-    this.highestAcknowledgedIndex = Math.max(this.highestAcknowledgedIndex, index)
+    this.#compare('a client is answered for', write.serial, index, response)
+    this.#settle(write, 'acknowledged')
   }
 
   /** Checks a write for which the client got an error thrown by the state machine. */
   failed(write: Write): void {
-    write.status = 'failed'
-    if (!write.throws || write.index === 0) {
-      this.#reportViolation(
-        `write ${write.serial} is reported as failed in the state machine, but did not fail there`,
-      )
-    }
-    this.highestAcknowledgedIndex = Math.max(this.highestAcknowledgedIndex, write.index)
+    this.#settle(write, 'failed')
   }
 
   /** Checks a write whose client got the answer that it was not applied and never will be. */
   notApplied(write: Write): void {
-    write.status = 'notApplied'
-    if (write.index > 0) {
-      this.#reportViolation(
-        `write ${write.serial} is reported as not applied, but was executed at ${write.index}`,
-      )
-    }
+    this.#settle(write, 'notApplied', 'a write that was not applied stays so')
   }
 
   /** Checks the answer to a read. */
   read({ query, consistency, floor }: ClientRead, index: LogIndex, answer: Uint8Array): void {
-    const { state } = this.#states.findLast((moment) => moment.index <= index) as StateAtIndex
-    const { result } = executeInModel(state, query, 0)
-    if (!bytesEqual(encodeStoreResult(result), answer)) {
-      this.#reportViolation(
-        `a ${consistency} read got an answer that is wrong after ${index}: ${requestText(query)}`,
-      )
-    }
+    // The next entry's changes are already visible while its long result is encoded.
+    const isRight = [index, index + 1].some((at) => {
+      const { state } = this.#states.findLast((moment) => moment.index <= at) as StateAtIndex
+      return bytesEqual(encodeStoreResult(executeInModel(state, query, 0).result), answer)
+    })
+    const what = `a ${consistency} read at ${index}`
+    const wrong = !isRight && `${what} got a wrong answer: ${requestText(query)}`
+    verify(this.#world, 'an answer matches the model', wrong)
     if (consistency === 'stale') return
-    if (index < floor) {
-      this.#reportViolation(
-        `a ${consistency} read got the state at ${index}, but ${floor} was acknowledged before`,
-      )
-    }
+    const old = index < floor && `${what} misses ${floor}, which was acknowledged before`
+    verify(this.#world, 'a read sees all earlier entries', old)
     this.highestAcknowledgedIndex = Math.max(this.highestAcknowledgedIndex, index)
   }
 
-  #checkFirstExecution(
-    server: string,
-    write: Write,
-    index: LogIndex,
-    term: Term,
-    response: Uint8Array,
-  ): void {
-    const { serial, request } = write
+  #settle(write: Write, status: WriteStatus, rule: Rule = 'an answer matches the model'): void {
+    const { serial, index, throws } = write
+    write.status = status
+    const actual = index === 0 ? 'notApplied' : throws ? 'failed' : 'acknowledged'
+    const what = `write ${serial} (index ${index}) is reported as ${status} instead of ${actual}`
+    verify(this.#world, rule, status !== actual && what)
+    this.highestAcknowledgedIndex = Math.max(this.highestAcknowledgedIndex, index)
+  }
+
+  /** Compares an index and a response with those of the write's first execution. */
+  #compare(event: string, serial: number, index: LogIndex, response: Uint8Array): void {
+    const write = this.#writes[serial - 1]
+    const what = `${event} write ${serial} at ${index}`
+    const moved = write?.index !== index && `${what}, but its index is ${write?.index || 'none'}`
+    verify(this.#world, 'a write is executed once', moved)
+    if (write?.response == null || bytesEqual(write.response, response)) return
+    const wrong = `${what} with a wrong response: ${requestText(write.request)}`
+    verify(this.#world, 'an answer matches the model', wrong)
+  }
+
+  #executeInModel(write: Write, index: LogIndex, term: Term): void {
     const before = (this.#states.at(-1) as StateAtIndex).state
-    const { state, result } = executeInModel(before, request, term)
+    // The model lacks checkpoints, which change nothing that a client can read.
+    const unchanged = {
+      state: before,
+      result: { kind: 'done', revision: before.revision },
+    } as const
+    const { state, result } =
+      write.request.kind === 'checkpoint' ? unchanged : executeInModel(before, write.request, term)
     if (state !== before) {
       this.#states.push({ index, state })
       this.history.add(state)
     }
     write.index = index
     write.response = encodeStoreResult(result)
-    if (!bytesEqual(write.response, response)) {
-      this.#reportViolation(
-        `${server} has a wrong response to write ${serial} at ${index}: ${requestText(request)}`,
-      )
-    }
-    if (write.status === 'notApplied') {
-      this.#reportViolation(
-        `write ${serial} was reported as not applied, but is executed at ${index}`,
-      )
-    }
+    if (write.status === 'notApplied') this.notApplied(write)
     if (result.kind === 'done') this.#leases.executed(write, term)
   }
+}
+
+class ObservedLease {
+  ttlSeconds = 0
+  grantRound = 0
+  renewedAt = 0
+  /** When the leader proposed the checkpoint in effect, and the revocation after the expiry. */
+  checkpointAt = Infinity
+  expiredAt = Infinity
+  /** The least time that a checkpoint has left to a new leader. */
+  secondsLeft = Infinity
+  exists = true
 }
 
 /**
@@ -221,120 +204,99 @@ export class SerialOracle {
  * requests a renewal that is then confirmed, and when the revoking leader is elected.
  */
 export class LeaseExpiryCheck {
-  readonly #now: () => Milliseconds
-  /** How much faster than the world's time a server's clock may run; null if clocks jump. */
-  readonly #clockRateMax: number | null
-  readonly #reportViolation: ReportViolation
+  readonly #world: World
   readonly #electedAt = new Map<Term, Milliseconds>()
-  /** For each existing lease, the earliest time at which it may expire. */
-  readonly #earliestExpiry = new Map<bigint, Milliseconds>()
-  readonly #ttlMs = new Map<bigint, Milliseconds>()
-  /** For each expired lease, the time at which the leader revoked it. */
-  readonly #expiredAt = new Map<bigint, Milliseconds>()
+  readonly #leases = new Map<bigint, ObservedLease>()
+  #round = 0
 
-  constructor(now: () => Milliseconds, rateMax: number | null, complain: ReportViolation) {
-    this.#now = now
-    this.#clockRateMax = rateMax
-    this.#reportViolation = complain
+  constructor(world: World) {
+    this.#world = world
   }
 
   /** The leases that exist. */
   get existing(): readonly bigint[] {
-    return [...this.#earliestExpiry.keys()]
+    return [...this.#leases].filter(([, { exists }]) => exists).map(([leaseId]) => leaseId)
   }
 
   elected(term: Term): void {
-    this.#electedAt.set(term, this.#now())
+    this.#electedAt.set(term, this.#world.now)
   }
 
   /** Records a command that was executed for the first time, without an error. */
   executed({ request, askedAt }: Write, term: Term): void {
     if (request.kind === 'grantLease') {
-      this.#ttlMs.set(request.leaseId, request.ttlSeconds * 1000)
-      this.#earliestExpiry.set(request.leaseId, this.#endOfTtl(request.leaseId, this.#now()))
+      const { leaseId, ttlSeconds } = request
+      const grant = { ttlSeconds, grantRound: this.#round, renewedAt: this.#world.now }
+      this.#leases.set(leaseId, Object.assign(new ObservedLease(), grant))
+    } else if (request.kind === 'revokeLease') {
+      const lease = this.#leases.get(request.leaseId) as ObservedLease
+      lease.exists = false
+      if (request.term !== null) lease.expiredAt = askedAt
+      this.#check(request.leaseId, lease.renewedAt)
+      this.#check(request.leaseId, this.#electedAt.get(term) ?? 0, lease.secondsLeft)
     }
-    if (request.kind !== 'revokeLease') return
-    const { leaseId } = request
-    const until = this.#earliestExpiry.get(leaseId) ?? 0
-    this.#earliestExpiry.delete(leaseId)
-    if (request.term === null) return
-    this.#expiredAt.set(leaseId, askedAt)
-    this.#checkNoEarlyExpiry(leaseId, until)
-    this.#checkNoEarlyExpiry(leaseId, this.#endOfTtl(leaseId, this.#electedAt.get(term) ?? 0))
+    if (request.kind !== 'checkpoint' || request.term !== term || request.round !== this.#round)
+      return
+    for (const [leaseId, seconds] of request.checkpoints) {
+      const lease = this.#leases.get(leaseId) as ObservedLease
+      if (lease.grantRound === this.#round) continue
+      lease.checkpointAt = seconds > 0 ? askedAt : Infinity
+      lease.secondsLeft = Math.min(lease.secondsLeft, seconds || Infinity)
+      this.#check(leaseId, lease.renewedAt)
+    }
+    this.#round += 1
   }
 
   /** Records a confirmed renewal. `askedAt` is when the client requested it. */
   renewed(leaseId: bigint, askedAt: Milliseconds): void {
-    const until = this.#endOfTtl(leaseId, askedAt)
-    const before = this.#earliestExpiry.get(leaseId)
-    if (before !== undefined) this.#earliestExpiry.set(leaseId, Math.max(before, until))
-    else this.#checkNoEarlyExpiry(leaseId, until)
+    const lease = this.#leases.get(leaseId) as ObservedLease
+    lease.renewedAt = Math.max(lease.renewedAt, askedAt)
+    this.#check(leaseId, askedAt)
   }
 
-  #endOfTtl(leaseId: bigint, time: Milliseconds): Milliseconds {
-    return time + (this.#ttlMs.get(leaseId) ?? 0) / (this.#clockRateMax ?? 1)
-  }
-
-  #checkNoEarlyExpiry(leaseId: bigint, until: Milliseconds): void {
-    const expiredAt = this.#expiredAt.get(leaseId) ?? until
-    if (expiredAt >= until || this.#clockRateMax === null) return
-    this.#reportViolation(
-      `lease ${leaseId} was ended at ${expiredAt.toFixed(0)} ms, but it lasts at least until ` +
-        `${until.toFixed(0)} ms`,
-    )
+  #check(leaseId: bigint, from: Milliseconds, secondsMax = Infinity): void {
+    const { faults, serverIds, options } = this.#world
+    const { ttlSeconds, expiredAt, checkpointAt, renewedAt } = this.#leases.get(
+      leaseId,
+    ) as ObservedLease
+    const old = checkpointAt < renewedAt && `lease ${leaseId} was renewed despite its checkpoint`
+    if (checkpointAt < Infinity) verify(this.#world, 'a renewed lease has no older checkpoint', old)
+    if (expiredAt === Infinity || serverIds.some((id) => faults.has(id, 'clockJumps', from))) return
+    const until = from + (1000 * Math.min(ttlSeconds, secondsMax)) / (1 + options.clocks.driftMax)
+    const what = `lease ${leaseId} was ended ${(until - expiredAt).toFixed(0)} ms too early`
+    verify(this.#world, 'a lease lasts its TTL', expiredAt < until && what)
   }
 }
 
-/**
- * Checks that each entry has the same outcome on every server, for example "repeated request" or
- * "session expired". The first server that applies an entry sets the expected outcome.
- */
-export class OutcomeComparison {
-  readonly #outcomes: { readonly outcome: Outcome; readonly by: string }[] = []
+/** A model of the expiry of sessions and of their responses (docs/internals/sessions.md). */
+export class SessionModel {
+  /** The open sessions, the least recently active first. */
+  readonly #sessions = new Map<number, { activeMs: Milliseconds; lowest: number }>()
+  #rules = defaultSessionRules
+  #timeMs = 0
 
-  /** Whether no server has applied this entry before. */
-  isFirst({ index }: Entry): boolean {
-    return index > this.#outcomes.length
-  }
-
-  /** Compares an outcome. Returns what is wrong, or null. */
-  applied(server: string, { index }: Entry, outcome: Outcome): string | null {
-    const first = this.#outcomes[index - 1]
-    if (first === undefined) {
-      this.#outcomes.push({ outcome, by: server })
-      return null
+  /** Applies a session entry. Returns why its outcome must be `sessionExpired`, or null. */
+  apply({ index, command }: Entry): 'unknown' | 'discarded' | null {
+    const request = decodeSessionCommand(command)
+    if (request === null) return null
+    if (request.kind === 'register') this.#rules = request.rules
+    const { sessionTimeoutMs, sessionsMax } = this.#rules
+    const leapMs = Math.min(request.timeMs - this.#timeMs, Math.ceil(sessionTimeoutMs / 4))
+    this.#timeMs += Math.max(0, leapMs)
+    const [sessions, now] = [this.#sessions, this.#timeMs]
+    if (request.kind === 'register') sessions.set(index, { activeMs: now, lowest: 1 })
+    for (const [id, { activeMs }] of sessions) {
+      if (sessions.size > sessionsMax || now > activeMs + sessionTimeoutMs) sessions.delete(id)
     }
-    if (isSameOutcome(first.outcome, outcome)) return null
-    return (
-      `the outcome of entry ${index} is ${describeOutcome(outcome)} on ${server}, but ` +
-      `${describeOutcome(first.outcome)} on ${first.by}`
-    )
-  }
-}
-
-function isSameOutcome(a: Outcome, b: Outcome): boolean {
-  if (a.kind === 'applied' && b.kind === 'applied') {
-    return a.index === b.index && bytesEqual(a.response, b.response)
-  }
-  return describeOutcome(a) === describeOutcome(b)
-}
-
-function describeOutcome(outcome: Outcome): string {
-  switch (outcome.kind) {
-    case 'applied':
-      return `applied at ${outcome.index}`
-    case 'refused':
-    case 'failed':
-      return `${outcome.kind} at ${outcome.index}: ${outcome.message}`
-    case 'registered':
-      return `session ${outcome.clientId}`
-    case 'sessionExpired':
-      return `an expired session (${outcome.why})`
-    case 'overloaded':
-    case 'badRequest':
-      return `${outcome.kind}: ${outcome.message}`
-    default:
-      return outcome.kind
+    if (!('clientId' in request)) return null
+    const session = sessions.get(request.clientId)
+    sessions.delete(request.clientId)
+    if (request.kind === 'close') return null
+    if (session === undefined) return 'unknown'
+    const isRequest = request.kind === 'request'
+    const lowest = Math.max(session.lowest, isRequest ? request.lowestUnanswered : 0)
+    sessions.set(request.clientId, { activeMs: now, lowest })
+    return isRequest && request.sequenceNum < lowest ? 'discarded' : null
   }
 }
 
@@ -342,8 +304,8 @@ function describeOutcome(outcome: Outcome): string {
 // checks which commands a server has applied, and how often. To test error handling, the state
 // machine throws after applying certain commands.
 
-/** Called for every applied command with its response. */
-type ApplyObserver = (serial: number, context: ApplyContext, response: Uint8Array) => void
+type ResponseCheck = (response: Uint8Array) => void
+type ApplyObserver = (serial: number, context: ApplyContext) => ResponseCheck
 
 /** The bit of a serial number that makes the state machine throw after applying the command. */
 const throwsBit = 0x8000_0000
@@ -368,10 +330,11 @@ export class NumberedStoreMachine extends StoreMachine {
   }
 
   override *applyInSteps(command: Uint8Array, context: ApplyContext): Steps<Uint8Array> {
-    const response = yield* super.applyInSteps(command.subarray(serialBytes), context)
     const number = serialOf(command)
     const serial = number % throwsBit
-    this.#observer(serial, context, response)
+    const check = this.#observer(serial, context)
+    const response = yield* super.applyInSteps(command.subarray(serialBytes), context)
+    check(response)
     if (number > serial) throw new Error(`write ${serial} has changed the state before this`)
     return response
   }

@@ -1,13 +1,13 @@
 /**
- * Sets coverage marks for the servers' responses to clients and for the outcomes of entries. It
- * also checks two rules. A server never answers a query at a lower log index than an earlier query.
- * And every query except a stale read sees all entries that any server had applied before. Lease
- * reads are included, because in runs with them no clock jumps or drifts beyond the bound.
+ * Checks the servers' responses to clients and the outcomes of entries, and sets coverage marks.
+ * Lease reads must be up to date too, because their runs keep the clocks within the bound.
  */
+
+import { bytesEqual } from 'kontiki/internal/base/bytes.js'
 import type { ClientEvent, RequestResult } from 'kontiki/internal/client'
 import type { Entry, LogIndex, Milliseconds, RaftState } from 'kontiki/internal/raft'
 import type { Reply } from 'kontiki/internal/replica'
-import type { Outcome } from 'kontiki/internal/state-machine'
+import { decodeSessionCommand, type Outcome } from 'kontiki/internal/state-machine'
 import type { ClientRequestMessage, RequestOf, ResponseOf } from 'kontiki/internal/wire'
 import {
   check,
@@ -19,13 +19,17 @@ import {
   type StoreOutput,
   storeModel,
 } from '../../linearizability/index.ts'
+import { defineChecks } from '../checkers/index.ts'
 import type { Mark, Marks } from '../trace/coverage.ts'
+import { SessionModel } from './client-checks.ts'
+import type { SimServer } from './machine.ts'
+import { verify } from './rules.ts'
 import type { World } from './world.ts'
 
 /** The part of a running server that `ServiceObserver` uses. */
 export interface ObservedServer {
   readonly state: RaftState
-  readonly owner: { readonly id: string }
+  readonly owner: SimServer
   /** The highest log index at which this server has answered a query. */
   answeredTo: LogIndex
 }
@@ -40,6 +44,7 @@ const outcomeMarks: Readonly<Partial<Record<Outcome['kind'], Mark>>> = {
 export class ServiceObserver {
   readonly #marks: Marks
   readonly #world: World
+  readonly #sessions = new SessionModel()
   /** The highest index that any server has applied. */
   #highestAppliedIndex: LogIndex = 0
 
@@ -52,8 +57,19 @@ export class ServiceObserver {
   asked(serving: ObservedServer, request: ClientRequestMessage, reply: Reply): Reply {
     if (request.kind === 'clientQueryRequest') return this.#observeQuery(serving, request, reply)
     const askedAt = this.#world.now
+    const { log, currentTerm } = serving.state
+    const { lastIndex } = log
     return (response) => {
       const { status } = response
+      // The client takes such a refusal as proof that the attempt has no effect.
+      const isRefused = status !== 'unknown' && 'index' in response && response.index === 0
+      if (isRefused && request.kind === 'clientRequest') {
+        let at = Math.max(lastIndex + 1, log.tailIndex)
+        while (log.matches(at, currentTerm) && !isEntryOf(request, log.entryAt(at))) at += 1
+        const isLogged = log.matches(at, currentTerm)
+        const what = `${serving.owner.id} answers ${status} to the request in its entry ${at}`
+        verify(this.#world, 'a refused request is not in the log', isLogged && what)
+      }
       if (status === 'unknown') this.#marks.hit('request lost with its leader')
       else if (status === 'overloaded') this.#marks.hit('request refused by a busy service')
       else if (status === 'diskFull') this.#marks.hit('proposal refused because a disk is full')
@@ -65,7 +81,12 @@ export class ServiceObserver {
   }
 
   /** Records the outcome of an entry that is applied for the first time. */
-  applied({ index }: Entry, outcome: Outcome): void {
+  applied(entry: Entry, outcome: Outcome): void {
+    const { index } = entry
+    const expected = entry.kind === 'session' ? this.#sessions.apply(entry) : null
+    const why = outcome.kind === 'sessionExpired' ? outcome.why : null
+    const wrong = why !== expected && `the expiry at entry ${index} is ${why}, not ${expected}`
+    if (entry.kind === 'session') verify(this.#world, 'sessions expire by their rules', wrong)
     this.#highestAppliedIndex = index
     const mark = outcomeMarks[outcome.kind]
     if (mark !== undefined) this.#marks.hit(mark)
@@ -97,22 +118,23 @@ export class ServiceObserver {
   }
 
   #observeQuery(serving: ObservedServer, request: RequestOf<'query'>, reply: Reply): Reply {
-    const { role, commitIndex } = serving.state
+    const { role, commitIndex, currentTerm } = serving.state
+    const { id, readChecks } = serving.owner
     const askedAt = this.#world.now
-    const { answeredTo } = serving
-    const leastIndex = request.consistency === 'stale' ? 0 : this.#highestAppliedIndex
+    const isStale = request.consistency === 'stale'
+    const leastIndex = isStale ? serving.answeredTo : this.#highestAppliedIndex
+    const origin = request.originTerm === currentTerm ? request.origin : ''
+    const checkRead = isStale ? null : readChecks.beginRead(origin, request.consistency === 'lease')
     const isEarly = role.kind === 'leader' && commitIndex < role.firstIndexOfTerm
     return (response) => {
       if (response.kind === 'clientQueryResponse') {
-        if (response.status === 'ok') {
-          if (response.index < leastIndex) {
-            const what = `reads at ${response.index}, but entry ${leastIndex} was applied before`
-            this.#world.fail('linearizability', `${serving.owner.id} ${what}`)
-          }
-          this.#checkQueryAnswer(serving, request, response, askedAt, answeredTo)
-          if (isEarly && request.consistency !== 'stale') {
-            this.#marks.hit('read waited for the no-op')
-          }
+        const { status, index } = response
+        if (status === 'ok') {
+          const old = index < leastIndex && `${id} reads at ${index}, after entry ${leastIndex}`
+          verify(this.#world, 'a read sees all earlier entries', old)
+          checkRead?.(index)
+          this.#recordAnswer(serving, request, response, askedAt)
+          if (isEarly && !isStale) this.#marks.hit('read waited for the no-op')
         } else if (this.#world.now > askedAt + this.#world.options.turnMs) {
           this.#marks.hit('waiting read cancelled')
         }
@@ -121,21 +143,13 @@ export class ServiceObserver {
     }
   }
 
-  #checkQueryAnswer(
+  #recordAnswer(
     serving: ObservedServer,
     { consistency }: RequestOf<'query'>,
     { index }: ResponseOf<'query'>,
     askedAt: Milliseconds,
-    answeredTo: LogIndex,
   ): void {
     const { role, options, configuration } = serving.state
-    // Compare only with answers sent before this query arrived: a short query may finish first.
-    if (index < answeredTo) {
-      this.#world.fail(
-        'exactly once',
-        `${serving.owner.id} reads at ${index}, but has already read at ${answeredTo}`,
-      )
-    }
     serving.answeredTo = Math.max(serving.answeredTo, index)
     if (consistency === 'stale') {
       this.#marks.hit(
@@ -152,11 +166,19 @@ export class ServiceObserver {
   }
 }
 
+function isEntryOf(request: RequestOf<'command'>, { kind, command }: Entry): boolean {
+  const logged = kind === 'session' ? decodeSessionCommand(command) : null
+  if (logged?.kind !== 'request') return kind === 'command' && bytesEqual(command, request.command)
+  return logged.clientId === request.clientId && logged.sequenceNum === request.sequenceNum
+}
+
 // The history as clients see it, for the linearizability checker. It has every write, and every
 // read except the stale ones.
 
 /** The step limit of the linearizability check, about 0.1 s. Beyond it there is no verdict. */
 const stepsMax = 300_000
+
+const checking = defineChecks('store', ['the history is linearizable'])
 
 export class HistoryRecorder {
   readonly #builder = new HistoryBuilder<StoreInput, StoreOutput>()
@@ -187,6 +209,7 @@ export class HistoryRecorder {
     const history = this.#builder.build()
     const result = check(storeModel, history, { stepsMax })
     if (result.verdict === 'unknown') world.marks.hit('history too hard to check')
+    else checking('the history is linearizable')
     if (result.verdict !== 'illegal') return
     const diagnosis = diagnose(storeModel, result, { stepsMax })
     const words = explain(storeModel, history, result, diagnosis).join('\n           ')

@@ -5,6 +5,7 @@
  */
 
 import { noBytes, utf8Encode } from 'kontiki/internal/base/bytes.js'
+import { crc32 } from 'kontiki/internal/base/crc32.js'
 import type { Random } from 'kontiki/internal/base/random.js'
 import {
   ClientCore,
@@ -13,10 +14,11 @@ import {
   clientOptions,
   type RequestResult,
 } from 'kontiki/internal/client'
-import type { Entry, LogIndex, Milliseconds, Notice } from 'kontiki/internal/raft'
-import { clientListener, type GivenServiceOptions } from 'kontiki/internal/replica'
+import type { Entry, LogIndex, Message, Milliseconds, Notice } from 'kontiki/internal/raft'
+import { clientListener, type GivenServiceOptions, type Reply } from 'kontiki/internal/replica'
 import type { Outcome } from 'kontiki/internal/state-machine'
 import {
+  checkpointsFeature,
   decodeStoreResult,
   type StoreCommand,
   type StoreQuery,
@@ -33,13 +35,13 @@ import {
   type ClientRead,
   LeaseExpiryCheck,
   NumberedStoreMachine,
-  OutcomeComparison,
   SerialOracle,
 } from './client-checks.ts'
 import { HistoryRecorder, type ObservedServer, ServiceObserver } from './client-observers.ts'
 import type { SimServer } from './machine.ts'
 import type { ServerProcess } from './process.ts'
 import { ReadsAfterApply } from './prompt-reads.ts'
+import { verify } from './rules.ts'
 import { addressOf, SimClient } from './sim-client.ts'
 import { RemoteWatcher, SimWatcher, type StoreHost } from './watchers.ts'
 import type { ProposalStatus } from './workload.ts'
@@ -54,6 +56,8 @@ const writesPerThrow = 16
 /** How often leases are expired and the history is compacted. Longer would end leases late. */
 const upkeepIntervalMs: Milliseconds = 500
 
+const outcomeFields = ['kind', 'index', 'response', 'message', 'clientId', 'why']
+
 export class Clients {
   readonly oracle: SerialOracle
   readonly leases: LeaseExpiryCheck
@@ -61,12 +65,14 @@ export class Clients {
   readonly #options: ClientsOptions
   readonly #random: Random
   readonly #clients: SimClient[] = []
-  readonly #outcomes = new OutcomeComparison()
+  /** The outcome of each entry on the first server that has applied it. */
+  readonly #outcomes: string[] = []
   readonly #history = new HistoryRecorder()
   readonly observer: ServiceObserver
   /** The running servers, by their ids. */
   readonly #hosts = new Map<string, StoreHost & ObservedServer>()
   readonly #readsAfterApply: ReadsAfterApply | null
+  readonly #features: readonly string[]
   #probeClient: ClientCore | null = null
   #probeCount = 0
 
@@ -74,22 +80,14 @@ export class Clients {
     this.#world = world
     this.#options = options
     this.#random = random
-    const complain = (what: string): void => world.fail('exactly once', what)
-    const now = (): Milliseconds => world.now
-    const { faults, clocks } = world.options
-    const rateMax = faults.includes('clockJumps') ? null : 1 + clocks.driftMax
-    this.leases = new LeaseExpiryCheck(now, rateMax, (what) => world.fail('leases last', what))
-    this.oracle = new SerialOracle(this.leases, complain)
+    this.#features = random.chance(0.9) ? [checkpointsFeature] : []
+    const { faults } = world.options
+    this.leases = new LeaseExpiryCheck(world)
+    this.oracle = new SerialOracle(this.leases, world)
     this.observer = new ServiceObserver(world)
     // Only some runs have these reads: their heartbeats replace lost messages and can hide bugs.
     const hasPromptReads = faults.includes('lags') || world.options.raft.leaseClockDriftMax != null
-    const ask = ({ id }: SimServer, request: ClientRequestMessage): void => {
-      const host = this.#hosts.get(id) as StoreHost & ObservedServer
-      host.life.replica.handleClient(
-        request,
-        this.observer.asked(host, request, () => {}),
-      )
-    }
+    const ask = this.#ask.bind(this)
     this.#readsAfterApply = hasPromptReads ? new ReadsAfterApply(world, ask) : null
   }
 
@@ -105,10 +103,27 @@ export class Clients {
     const { sizes } = this.#options
     // Vary the work per step, so that the servers split one request into different steps.
     const stepWork = this.#random.pick([1, 8, 40])
-    return new NumberedStoreMachine(
-      (serial, context, response) => this.oracle.execute(id, serial, context, response),
-      { ...sizes, stepWork },
-    )
+    const begin = this.oracle.begin.bind(this.oracle, id)
+    const machine = new NumberedStoreMachine(begin, { ...sizes, stepWork })
+    machine.features.restore({ version: 1, names: this.#features })
+    return machine
+  }
+
+  /** Sometimes sends a leader a request in the turn in which a message deposes it. */
+  beforeMessage(owner: SimServer, message: Message): void {
+    const { state, readChecks } = owner
+    readChecks.received(message)
+    if (state?.role.kind !== 'leader' || message.term <= state.currentTerm) return
+    const { now, options, events } = this.#world
+    if (message.kind === 'preVoteRequest' || now >= options.safetyMs) return
+    // No client has this session, so the entry has no effect.
+    if (this.#random.chance(0.5)) this.#ask(owner, clientRequest(1, 2 ** 31, events, 1, noBytes))
+  }
+
+  /** Passes a request to a running server, and checks its response. */
+  #ask({ id }: SimServer, request: ClientRequestMessage, reply: Reply = () => {}): void {
+    const host = this.#hosts.get(id) as StoreHost & ObservedServer
+    host.life.replica.handleClient(request, this.observer.asked(host, request, reply))
   }
 
   /** Marks a request as forwarded by a follower, which may then commit it before the leader. */
@@ -136,13 +151,9 @@ export class Clients {
       id,
       connectionEnded: (reply) => life.replica.connectionEnded(reply),
       handleClient: (request, reply) => {
-        if (request.kind === 'watchRequest') {
-          life.replica.handleClient(request, reply)
-          return
-        }
         const takes = request.kind === 'clientRequest' && life.state.role.kind === 'leader'
-        const observed = this.observer.asked(host, request, reply)
-        life.replica.handleClient(this.#asForwarded(owner, request), observed)
+        if (request.kind === 'watchRequest') life.replica.handleClient(request, reply)
+        else this.#ask(owner, this.#asForwarded(owner, request), reply)
         if (takes) this.#world.director?.accepted(owner)
       },
     }))
@@ -160,12 +171,18 @@ export class Clients {
   }
 
   applied(owner: SimServer, entry: Entry, outcome: Outcome): void {
-    if (this.#outcomes.isFirst(entry)) {
+    const response = outcome.kind === 'applied' ? crc32(outcome.response, 0) : undefined
+    const text = JSON.stringify({ ...outcome, response }, outcomeFields)
+    const first = this.#outcomes[entry.index - 1]
+    if (first === undefined) {
+      this.#outcomes.push(text)
       this.observer.applied(entry, outcome)
       this.#readsAfterApply?.applied(owner, entry)
+      return
     }
-    const wrong = this.#outcomes.applied(owner.id, entry, outcome)
-    if (wrong !== null) this.#world.fail('one outcome on all servers', wrong)
+    const wrong =
+      text !== first && `entry ${entry.index} gives ${text} on ${owner.id}, not ${first}`
+    verify(this.#world, 'an entry has one outcome', wrong)
   }
 
   // Clients.
@@ -295,7 +312,7 @@ export class Clients {
       // Stop after the safety phase, or the liveness check would count compactions as progress.
       isLeader: () => life.state.role.kind === 'leader' && world.now < world.options.safetyMs,
       propose: (request, done) => {
-        this.#propose(host, request)
+        if (request.kind !== 'checkpoint' || timers.isLeader()) this.#propose(host, request)
         done()
       },
     }
@@ -308,7 +325,7 @@ export class Clients {
     if (request.kind === 'revokeLease') world.marks.hit('lease ended after its time')
     const { command } = this.oracle.ask(request, world.now, false)
     this.#trace(owner.id, requestText(request))
-    this.#history.call(owner.id, request, this.#timeText())
+    if (request.kind !== 'checkpoint') this.#history.call(owner.id, request, this.#timeText())
     const { electionTimeoutMaxMs = 0 } = world.options.raft
     const delayMs = this.#random.pick([0, 0, this.#random.float() * 2 * electionTimeoutMaxMs])
     world.later(delayMs, () => {

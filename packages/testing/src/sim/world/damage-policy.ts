@@ -19,48 +19,45 @@
  * 5. If the configuration changes, only initial members are frail, and no change is requested that
  *    would make half or more of the voters frail.
  */
-import { assert } from 'kontiki/internal/base/assert.js'
 import type { Random } from 'kontiki/internal/base/random.js'
 import { type Configuration, isMember, type ServerId } from 'kontiki/internal/raft'
 import { isQuorum } from '../checkers/index.ts'
+import { places } from '../network/topology.ts'
 import type { SimServer } from './machine.ts'
 import type { World } from './world.ts'
 
 export class DamagePolicy {
-  readonly #damageableServers: Set<number>
-  readonly #damagedServers = new Set<number>()
-  readonly #serversWithFalseSyncs = new Set<number>()
-
-  /** `voters` is the number of initial voters, which are the first servers of the cluster. */
-  constructor(voters: number, random: Random) {
-    const majority = Math.floor(voters / 2) + 1
-    const places = Array.from({ length: voters }, (_, place) => place)
-    const frailMax = voters - majority
-    this.#damageableServers = new Set(random.shuffle(places).slice(0, random.integer(0, frailMax)))
-  }
-
   /** Servers whose disks may lose acknowledged data. */
-  get frail(): readonly number[] {
-    return [...this.#damageableServers].sort((a, b) => a - b)
+  readonly frail: readonly number[]
+  readonly #world: World
+
+  /** The initial voters are the first servers of the cluster. */
+  constructor(world: World, random: Random) {
+    const { founders } = world.options
+    const frailMax = Math.ceil(founders / 2) - 1
+    const frail = random.shuffle(places(founders)).slice(0, random.integer(0, frailMax))
+    this.frail = frail.sort((a, b) => a - b)
+    this.#world = world
   }
 
-  /** Marks this server's disk as damaged, before it loses data or acknowledges syncs falsely. */
-  damage(place: number): void {
-    assert(this.#damageableServers.has(place), 'only frail servers are damaged')
-    this.#damagedServers.add(place)
+  /** Adds damage to the record of faults. It lasts until the data directory is emptied. */
+  damage(place: number, kind: string = 'bitFlips'): void {
+    const server = this.#world.servers[place] as SimServer
+    const { id, incarnation } = server
+    this.#world.faults.addDamage(id, kind, () => server.incarnation === incarnation)
   }
 
   isDamaged(place: number): boolean {
-    return this.#damagedServers.has(place)
+    return this.#world.faults.mayHaveLostData(this.#world.serverIds[place] as ServerId)
   }
 
-  /** Records that this server's disk will acknowledge syncs falsely, which rules out a rebuild. */
   recordFalseSyncs(place: number): void {
-    this.#serversWithFalseSyncs.add(place)
+    this.damage(place, 'lyingDisks')
   }
 
   mayBeRebuilt(place: number): boolean {
-    return this.#damagedServers.has(place) && !this.#serversWithFalseSyncs.has(place)
+    const { faults, serverIds } = this.#world
+    return this.isDamaged(place) && !faults.has(serverIds[place] as ServerId, 'lyingDisks')
   }
 }
 
@@ -73,8 +70,8 @@ export function drawHealedServers(
   random: Random,
   without: SimServer | null,
 ): SimServer[] {
-  const { servers, damagePolicy, checkers } = world
-  const sound = servers.filter(({ place }) => !damagePolicy.isDamaged(place))
+  const { servers, faults, checkers } = world
+  const sound = servers.filter(({ id, isEmptied }) => !faults.mayHaveLostData(id) && !isEmptied)
   const possible = checkers.possibleConfigurations()
   const canGoOn = (some: readonly SimServer[]): boolean => {
     const ids = new Set(some.map(({ id }) => id))

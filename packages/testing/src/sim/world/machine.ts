@@ -7,20 +7,21 @@
 import { assert } from 'kontiki/internal/base/assert.js'
 import { Random } from 'kontiki/internal/base/random.js'
 import type { Recovered } from 'kontiki/internal/ports'
-import type { ProposalOrigin } from 'kontiki/internal/raft'
-import {
-  type ChangeMembership,
-  isVoter,
-  type Message,
-  type Milliseconds,
-  type RaftState,
-  type ServerId,
+import type {
+  ChangeMembership,
+  Message,
+  Milliseconds,
+  ProposalOrigin,
+  RaftState,
+  ServerId,
 } from 'kontiki/internal/raft'
-import { StorageError } from 'kontiki/internal/storage'
+import { identityName, StorageError } from 'kontiki/internal/storage'
 import type { CheckedServer } from '../checkers/index.ts'
 import type { CrashKind, SimDisk } from '../disk/disk.ts'
 import { SimClock } from '../time/clock.ts'
+import { ReadChecks } from './answered-reads.ts'
 import { ServerProcess, type StartFailure } from './process.ts'
+import { verify } from './rules.ts'
 import type { Proposal } from './workload.ts'
 import type { World } from './world.ts'
 
@@ -48,6 +49,7 @@ export class SimServer implements CheckedServer {
   /** The random source for the delay with which this server notices a closed connection. */
   readonly #disconnectRandom: Random
   life: ServerProcess | null = null
+  readChecks: ReadChecks
   /** Number of starts, including failed ones. */
   lives = 0
   isPaused = false
@@ -66,6 +68,7 @@ export class SimServer implements CheckedServer {
     this.disk = disk
     this.#world = world
     this.#random = random
+    this.readChecks = new ReadChecks(world, this)
     const { driftMax } = world.options.clocks
     const ringAt = (at: Milliseconds): void => {
       this.at(at, { kind: 'alarm', take: () => this.clock.ring(at) })
@@ -157,9 +160,10 @@ export class SimServer implements CheckedServer {
   }
 
   #receive(life: ServerProcess, message: Message): void {
-    const { identities, marks, trace } = this.#world
+    const { clients, identities, marks, trace } = this.#world
     if (identities.admits(this, message)) {
       trace.add('arrive', this.place, message)
+      clients?.beforeMessage(this, message)
       life.replica.receiveMessage(message)
       return
     }
@@ -184,6 +188,8 @@ export class SimServer implements CheckedServer {
   empty(): void {
     if (this.life !== null) this.crash('power')
     this.disk.wipe()
+    this.disk.isLying = false
+    this.readChecks = new ReadChecks(this.#world, this)
     // The new incarnation need not honor the votes and acknowledgements of the old one.
     this.#world.identities.emptied()
     this.#world.checkers.emptied(this.id, this.incarnation)
@@ -254,9 +260,6 @@ export class SimServer implements CheckedServer {
 // Starting on a damaged disk. The damage may have removed acknowledged data; then the server stays
 // down or is rebuilt from the other servers.
 
-/** The file that exists on a disk once a server has started on it. */
-const identityFileName = 'identity.json'
-
 /**
  * Opens the log, and handles a damaged one as an operator would. Unless the disk has acknowledged
  * syncs falsely, the server is usually started again with `rebuild`, to be rebuilt from the others.
@@ -286,29 +289,26 @@ export function openAsOperator<Log>(
 
 /** Decides what a failure to open the storage means: an expected fault or a failed run. */
 export function bootFailed(world: World, owner: SimServer, error: unknown): StartFailure {
-  const { marks, trace, damagePolicy } = world
+  const { marks, trace, faults } = world
   if (owner.disk.hasEnded) {
     marks.hit('process ended during its restart')
     return 'ended'
   }
   if (!(error instanceof StorageError)) throw error
   trace.add('fault', owner.place, error.message)
-  // A full disk may prevent only the first start of a server, or a start after damage.
-  const mustStart = owner.disk.files.has(identityFileName) && !damagePolicy.isDamaged(owner.place)
-  if (error.code === 'FULL' && mustStart) {
-    world.fail('a full disk stops no server', `${owner.id} does not start: ${error.message}`)
+  const what = `${owner.id} does not start: ${error.message}`
+  const isDamaged = faults.mayHaveLostData(owner.id)
+  if (error.code === 'FULL') {
+    // A full disk may prevent only the first start of a server, or a start after damage.
+    const mustStart = owner.disk.files.has(identityName) && !isDamaged
+    verify(world, 'a full disk stops no server', mustStart && what)
+    marks.hit('restart failed on a full disk')
     return 'refused'
   }
-  if (owner.disk.injectedErrors > 0) {
-    marks.hit(error.code === 'FULL' ? 'restart failed on a full disk' : 'restart failed')
-    return 'refused'
-  }
-  if (damagePolicy.isDamaged(owner.place)) {
-    marks.hit('damage found at restart')
-    return 'retired'
-  }
-  world.fail('a server stops only for a reason', `${owner.id} does not start: ${error.message}`)
-  return 'refused'
+  const hasFailed = faults.has(owner.id, 'failingDisks') && owner.disk.injectedErrors > 0
+  verify(world, 'a fault explains each failure of a storage', !hasFailed && !isDamaged && what)
+  marks.hit(hasFailed ? 'restart failed' : 'damage found at restart')
+  return hasFailed ? 'refused' : 'retired'
 }
 
 /** Whether a server may start with the data that it recovered from its disk. */
@@ -334,21 +334,4 @@ export function mayStartWith(
   marks.hit('damage removed acknowledged entries')
   trace.add('fault', owner.place, wrong)
   return false
-}
-
-// Tests for whether an injected fault explains a server's loss of acknowledged data.
-
-/** Whether the error reports a corrupt snapshot, and the simulator has damaged that disk. */
-export function isInjectedCorruption(world: World, owner: SimServer, error: Error): boolean {
-  if (!(error instanceof StorageError) || error.code !== 'CORRUPT') return false
-  return world.damagePolicy.isDamaged(owner.place)
-}
-
-/**
- * Whether `peer` was emptied and is not a voter in the server's configuration, so its answers do
- * not count.
- */
-export function isEmptiedNonVoter(world: World, { state }: SimServer, peer: ServerId): boolean {
-  const isVoting = state !== null && isVoter(state.configuration, peer)
-  return world.serverNamed(peer).isEmptied && !isVoting
 }

@@ -10,7 +10,7 @@ import type { Clock, Recovered } from 'kontiki/internal/ports'
 import type { Entry, LogIndex, RaftState, ServerId, Snapshot } from 'kontiki/internal/raft'
 import { Replica } from 'kontiki/internal/replica'
 import { CommandLog, type Outcome } from 'kontiki/internal/state-machine'
-import { openSegmentedLog, type SegmentedLog } from 'kontiki/internal/storage'
+import { openSegmentedLog, type SegmentedLog, segmentName } from 'kontiki/internal/storage'
 import type { CrashKind } from '../disk/disk.ts'
 import { ObservedStorage } from '../disk/observed-storage.ts'
 import { DiskSession } from '../disk/session.ts'
@@ -18,6 +18,7 @@ import type { SimProcess } from '../network/connections.ts'
 import { asCourseMessage, messageIn } from '../network/wire-format.ts'
 import type { NumberedStoreMachine } from './client-checks.ts'
 import { bootFailed, mayStartWith, openAsOperator, type SimServer } from './machine.ts'
+import { verify } from './rules.ts'
 import type { Proposal } from './workload.ts'
 import type { World } from './world.ts'
 
@@ -101,6 +102,7 @@ export class ServerProcess {
           world.checkers.saving(owner.id, batches)
         },
         saved: (batches) => {
+          this.#checkFiles()
           world.checkers.saved(owner.id)
           world.observer.saved(owner, batches)
         },
@@ -170,8 +172,24 @@ export class ServerProcess {
   end(how: CrashKind): void {
     this.#process.isGone = true
     this.#world.connections.ended(this.#process, how)
+    // Every other kill comes during a shutdown, whose answers are checked but never arrive.
+    if (how === 'kill' && this.#server.lives % 2 === 1 && !this.replica.isStopped)
+      this.replica.close()
     for (const proposals of this.#acceptedProposals.values()) this.#world.workload.ended(proposals)
     this.#acceptedProposals.clear()
+  }
+
+  /** Checks, when a save is acknowledged, that a power failure would lose nothing. */
+  #checkFiles(): void {
+    const [world, { id, disk }] = [this.#world, this.#server]
+    const { kept, lastFrame } = this.#storage.extent
+    if (lastFrame === null || world.faults.mayHaveLostData(id)) return
+    const isSynced = disk.files.get(segmentName(lastFrame.number))?.isSyncedAt(lastFrame.position)
+    const unsynced = !isSynced && `${id} acknowledges a save that is not synced`
+    verify(world, 'a save is synced before it is acknowledged', unsynced)
+    const removedTo = kept[0]?.startIndex ?? 0
+    const gap = removedTo > this.coveredIndex && `${id} has no file with entry ${removedTo}`
+    if (removedTo > 0) verify(world, 'a snapshot covers the removed segments', gap)
   }
 
   /** Handles a snapshot restore. Proposals that the snapshot covers end with an unknown outcome. */

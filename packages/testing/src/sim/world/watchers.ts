@@ -25,6 +25,7 @@ import type { SimProcess } from '../network/connections.ts'
 import { longTimeoutClient } from './clients.ts'
 import type { SimServer } from './machine.ts'
 import type { ServerProcess } from './process.ts'
+import { verify } from './rules.ts'
 import type { World } from './world.ts'
 
 /** A running server with its store. */
@@ -109,7 +110,7 @@ export class SimWatcher {
     this.#connection = null
     if (connection === null || connection.host.process.isGone) return
     const { watch, isAwake } = connection
-    if (!isAwake && !watch.isUpToDate) this.#reportViolation('it was not woken for a change')
+    if (!isAwake && !watch.isUpToDate) this.#failOnProblem('it was not woken for a change')
     watch.close()
   }
 
@@ -149,18 +150,14 @@ export class SimWatcher {
     const expected = state === undefined ? null : executeInModel(state, query, 0).result
     const isRight =
       expected !== null && bytesEqual(encodeStoreResult(expected), encodeStoreResult(listed))
-    if (!isRight) this.#reportViolation(`it reads wrong keys at revision ${listed.revision}`)
+    if (!isRight) this.#failOnProblem(`it reads wrong keys at revision ${listed.revision}`)
     this.#check.nextRevision = listed.revision + 1
     connection.watch = this.#openWatch(connection.host)
   }
 
   #failOnProblem(problem: string | null): void {
-    if (problem !== null) this.#reportViolation(problem)
-  }
-
-  #reportViolation(problem: string): void {
     const where = this.#connection === null ? '' : ` on ${this.#connection.host.owner.id}`
-    this.#world.fail('watches are complete', `${this.#name}${where}: ${problem}`)
+    verify(this.#world, 'a local watch is complete', problem && `${this.#name}${where}: ${problem}`)
   }
 
   #trace(what: string): void {
@@ -214,7 +211,7 @@ export class RemoteWatcher {
         return
       }
       const problem = this.#checkPollResult(decodeStoreResult(result.changes))
-      if (problem !== null) this.#world.fail('watches are complete', `${this.#name}: ${problem}`)
+      verify(this.#world, 'a remote watch is complete', problem && `${this.#name}: ${problem}`)
       this.#pollChanges(core)
     })
   }

@@ -9,6 +9,7 @@
 import { utf8Encode } from 'kontiki/internal/base/bytes.js'
 import type { Random } from 'kontiki/internal/base/random.js'
 import type { Entry, LogIndex, Milliseconds, ProposalAnswer, Term } from 'kontiki/internal/raft'
+import { defineChecks } from '../checkers/index.ts'
 import type { Mark, Marks } from '../trace/coverage.ts'
 import { BrokenPromise } from './failure.ts'
 import type { SimServer } from './machine.ts'
@@ -42,6 +43,8 @@ export interface Proposal {
   /** Whether its client has disconnected, and so never learns the result. */
   readonly isAnswerLost: boolean
 }
+
+const checking = defineChecks('core', ['a proposal ends as reported'])
 
 const refusalMarks: Readonly<Record<string, Mark>> = {
   tooLarge: 'proposal refused as too large',
@@ -148,6 +151,7 @@ export class Workload {
     if (proposal === undefined) {
       throw new BrokenPromise(`entry ${entry.index} has a command that no client proposed`)
     }
+    checking('a proposal ends as reported')
     const { id, status, index, term } = proposal
     if (status === 'refused' || status === 'lost') {
       throw new BrokenPromise(
@@ -181,13 +185,5 @@ export class Workload {
 
 /** Returns the id of a command such as `c12`; -1 if the workload did not create the command. */
 function commandNumberOf(command: Uint8Array): number {
-  if (command[0] !== 0x63) return -1
-  let number = 0
-  let at = 1
-  for (; at < command.length; at++) {
-    const digit = (command[at] as number) - 0x30
-    if (digit < 0 || digit > 9) break
-    number = 10 * number + digit
-  }
-  return at === 1 ? -1 : number
+  return Number(/^c(\d+)/.exec(String.fromCharCode(...command.subarray(0, 16)))?.[1] ?? -1)
 }

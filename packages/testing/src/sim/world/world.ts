@@ -23,15 +23,15 @@ import type { SimConnections } from '../network/connections.ts'
 import { RequestShortener, SimNetwork } from '../network/messages.ts'
 import { Marks } from '../trace/coverage.ts'
 import { Trace, type TraceEvent } from '../trace/trace.ts'
-import { ReadProgressCheck } from './answered-reads.ts'
 import { Clients, connectionsOf } from './clients.ts'
 import { DamagePolicy } from './damage-policy.ts'
 import { CheckedSimulation, failureOf } from './failure.ts'
 import { Identities, initialConfigurationOf } from './identities.ts'
-import { isEmptiedNonVoter, isInjectedCorruption, SimServer } from './machine.ts'
+import { SimServer } from './machine.ts'
 import { TrafficObserver } from './observers.ts'
 import type { RunOptions } from './options.ts'
 import type { ServerProcess } from './process.ts'
+import { verify } from './rules.ts'
 import { Workload } from './workload.ts'
 
 export class World extends CheckedSimulation {
@@ -55,7 +55,6 @@ export class World extends CheckedSimulation {
   director: Director | null = null
   /** The server that most recently became leader. */
   leader: SimServer | null = null
-  readonly #readProgressCheck = new ReadProgressCheck(this)
   readonly #initialConfiguration: Configuration
   readonly #mayEmptyDisks: boolean
   readonly #placeById: ReadonlyMap<ServerId, number>
@@ -76,7 +75,7 @@ export class World extends CheckedSimulation {
     this.trace = new Trace(now, sink)
     this.observer = new TrafficObserver(this.trace, this.marks)
     this.workload = new Workload(workload, this.random.fork('workload'), this.marks, now)
-    this.damagePolicy = new DamagePolicy(founders, this.random.fork('atlas'))
+    this.damagePolicy = new DamagePolicy(this, this.random.fork('atlas'))
     const networkRandom = this.random.fork('network')
     this.shortRequests = new RequestShortener(network.shortChance, networkRandom)
     this.network = new SimNetwork(
@@ -121,6 +120,7 @@ export class World extends CheckedSimulation {
     const { network, shortRequests } = this
     const message = network.isCalm(owner.place, to) ? given : shortRequests.shorten(given)
     this.checkers.sent(message)
+    if (this.clients !== null) owner.readChecks.sent(message)
     if (this.#mayEmptyDisks) this.identities.stamp(owner, message)
     const isSwallowed = shortRequests.isAnsweredBy(message) && !network.isCut(owner.place, to)
     const fate = isSwallowed ? 'lost' : network.send(owner.place, to, message)
@@ -140,16 +140,23 @@ export class World extends CheckedSimulation {
 
   noticed(owner: SimServer, notice: Notice): void {
     this.observer.noticed(owner, notice)
+    if (notice.kind === 'diskSpace') verify(this, 'a full disk stops no server', null)
     this.clients?.noticed(owner, notice)
     if (notice.kind === 'forgetfulPeer' && this.isForeignLink(owner.id, notice.peer)) {
       // With a peer of another implementation, a leader can only guess that entries were lost. A
       // wrong guess is no failure, because it only costs time.
       this.marks.hit('foreign server taken for a forgetful one')
-    } else if (notice.kind === 'forgetfulPeer' && isEmptiedNonVoter(this, owner, notice.peer)) {
+    } else if (notice.kind === 'forgetfulPeer' && this.#isEmptiedNonVoter(owner, notice.peer)) {
       this.marks.hit('answer of an emptied server ignored')
-    } else if (notice.kind === 'forgetfulPeer' || notice.kind === 'contradiction') {
-      this.fail('no server contradicts Raft', `${owner.id}: ${describeNotice(notice)}`)
-    } else if (notice.kind === 'roleChanged' && notice.role === 'leader') {
+    } else {
+      const isWrong = notice.kind === 'forgetfulPeer' || notice.kind === 'contradiction'
+      verify(
+        this,
+        'no server contradicts Raft',
+        isWrong && `${owner.id}: ${describeNotice(notice)}`,
+      )
+    }
+    if (notice.kind === 'roleChanged' && notice.role === 'leader') {
       this.leader = owner
       this.director?.becameLeader(owner)
     }
@@ -157,16 +164,19 @@ export class World extends CheckedSimulation {
 
   /** Handles a driver that has stopped, because of a disk fault or a failure. */
   stopped(owner: SimServer, error: Error): void {
-    if (error instanceof StorageError && error.code === 'FULL') {
-      this.fail('a full disk stops no server', `${owner.id} stops: ${error.message}`)
-    } else if (error instanceof StorageError && owner.disk.injectedErrors > 0) {
+    const { id, disk } = owner
+    const code = error instanceof StorageError ? error.code : null
+    if (code === 'FULL')
+      verify(this, 'a full disk stops no server', `${id} stops: ${error.message}`)
+    else if (code !== null && this.faults.has(id, 'failingDisks') && disk.injectedErrors > 0) {
+      verify(this, 'a fault explains each failure of a storage', null)
       this.marks.hit('storage stopped the server')
       this.trace.add('fault', owner.place, `stops: ${error.message}`)
       // Run the checkers before the crash: entries appended in this event may be on disk already.
       this.checkers.afterEvent(owner.id)
       owner.crash('kill')
       this.director?.wentDown(owner)
-    } else if (isInjectedCorruption(this, owner, error)) {
+    } else if (code === 'CORRUPT' && this.faults.mayHaveLostData(id)) {
       this.marks.hit('snapshot file damaged while it was read')
       this.trace.add('fault', owner.place, error.message)
       owner.isRetired = true
@@ -181,7 +191,12 @@ export class World extends CheckedSimulation {
     if (owner.life !== null) this.checkers.snapshotDurable(owner.id, owner.life.coveredIndex)
     this.checkers.afterEvent(owner.id)
     this.observer.afterEvent(owner)
-    if (this.clients !== null) this.#readProgressCheck.afterEvent(owner)
+    if (this.clients !== null) owner.readChecks.afterEvent()
+  }
+
+  #isEmptiedNonVoter({ state }: SimServer, peer: ServerId): boolean {
+    const isVoting = state !== null && isVoter(state.configuration, peer)
+    return this.faults.has(peer, 'emptiedDisks', 0) && !isVoting
   }
 
   #onLogTruncated(id: ServerId, from: LogIndex): void {
