@@ -82,21 +82,14 @@ export function runLiveness(world: World): Milliseconds | null {
   healServers(world, healed)
   world.director = restartingDirector(world, healed)
   const healedMs = awaitRecovery(world, random, healed)
+  // A removed server that has not learned of its removal may still start an election.
+  const members = membersAmong(healed, currentConfiguration(world, currentLeader(world)))
   const isQuiet = rest.every(({ id }) => silencingFaults.some((way) => world.faults.has(id, way)))
-  if (healedMs !== null && isQuiet && allAreMembers(world, healed)) {
+  if (healedMs !== null && isQuiet && members.length === healed.length) {
     requireStableLeader(world, random.pick(healed))
     if (world.clients !== null) requireEndOfLeases(world)
   }
   return healedMs
-}
-
-/**
- * Whether all healed servers are members. A removed server that has not learned of its removal may
- * still start an election.
- */
-function allAreMembers(world: World, healed: readonly SimServer[]): boolean {
-  const configuration = currentConfiguration(world, currentLeader(world))
-  return membersAmong(healed, configuration).length === healed.length
 }
 
 /**

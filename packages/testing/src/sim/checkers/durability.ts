@@ -26,7 +26,7 @@ export class DurabilityTracker {
   snapshotIndex: LogIndex = 0
   readonly #committedLedger: CommittedLedger
   /** All entries from index 1 on, including those that a snapshot covers. */
-  readonly #entries: Entry[] = []
+  #entries: Entry[] = []
   /** The votes that have been durable on this disk: the candidate for each term. */
   readonly #votes = new Map<Term, ServerId>()
   /** The entries that the disk held when its log was discarded. */
@@ -144,15 +144,10 @@ export class DurabilityTracker {
     const wrong = this.#describeMismatch(recovered)
     const batches = this.#pendingBatches
     this.#pendingBatches = []
-    this.settle()
-    if (wrong === null) {
-      this.#adoptRecovered(recovered)
-      return null
-    }
     const { currentTerm, votedFor, snapshotIndex } = this
     const entries = [...this.#entries]
-    for (const batch of batches) {
-      this.#recordSave(batch)
+    for (const batch of [null, ...batches]) {
+      if (batch !== null) this.#recordSave(batch)
       if (this.#describeMismatch(recovered) !== null) continue
       this.#adoptRecovered(recovered)
       this.settle()
@@ -161,8 +156,7 @@ export class DurabilityTracker {
     this.currentTerm = currentTerm
     this.votedFor = votedFor
     this.snapshotIndex = snapshotIndex
-    this.#entries.length = 0
-    for (const entry of entries) this.#entries.push(entry)
+    this.#entries = entries
     this.settle()
     return wrong
   }

@@ -17,14 +17,11 @@ import { checking, InvariantError } from './invariant-error.ts'
 
 /** All configurations that any leader has appended, whether or not they were committed. */
 export class AppendedConfigurations {
-  readonly #entries: Entry[] = []
+  readonly #entries: Map<string, Entry> = new Map()
 
   /** Adds a configuration that was found in a log, unless it is already known. */
   add(entry: Entry): void {
-    const isKnown = this.#entries.some(
-      ({ index, term }) => index === entry.index && term === entry.term,
-    )
-    if (!isKnown) this.#entries.push(entry)
+    this.#entries.set(`${entry.index}@${entry.term}`, entry)
   }
 
   /** The newest committed configuration; null if there is none. */
@@ -36,17 +33,12 @@ export class AppendedConfigurations {
   /** Returns the configurations after the newest committed one, which may still be committed. */
   open(ledger: CommittedLedger): Configuration[] {
     const index = this.#newestCommitted(ledger)?.index ?? 0
-    return this.#entries.filter((entry) => entry.index > index).map(configurationIn)
+    return [...this.#entries.values()].filter((entry) => entry.index > index).map(configurationIn)
   }
 
   #newestCommitted(ledger: CommittedLedger): Entry | null {
-    let newest: Entry | null = null
-    for (const entry of this.#entries) {
-      const { index, term } = entry
-      const isCommitted = index <= ledger.lastIndex && ledger.at(index).entry.term === term
-      if (isCommitted && index > (newest?.index ?? 0)) newest = entry
-    }
-    return newest
+    const committed = [...this.#entries.values()].filter((entry) => isCommitted(entry, ledger))
+    return committed.sort((a, b) => b.index - a.index)[0] ?? null
   }
 }
 
@@ -72,10 +64,8 @@ export class ConfigurationTracker {
 
   /** The configuration in effect if the log ends at `index`. */
   asOf(index: LogIndex): Configuration {
-    const item = this.#loggedConfigurations.findLast(
-      (one) => one.index <= index,
-    ) as LoggedConfiguration
-    return item.configuration
+    const item = this.#loggedConfigurations.findLast((one) => one.index <= index)
+    return (item as LoggedConfiguration).configuration
   }
 
   get newest(): Configuration {
@@ -109,7 +99,7 @@ export class ConfigurationTracker {
     const { configuration } = this.#loggedConfigurations[at] as LoggedConfiguration
     const before = this.#loggedConfigurations[at - 1] as LoggedConfiguration
     const place = `at ${entry.index}@${entry.term}`
-    if (checking('configurations overlap') && !isCommitted(before, ledger)) {
+    if (checking('configurations overlap') && !isCommitted(before.entry, ledger)) {
       this.#fail(`appends a configuration ${place} before the one at ${before.index} is committed`)
     }
     if (ledger.lastIndex < leader.firstIndexOfTerm) {
@@ -130,9 +120,9 @@ export class ConfigurationTracker {
   }
 }
 
-function isCommitted({ index, entry }: LoggedConfiguration, ledger: CommittedLedger): boolean {
+function isCommitted(entry: Entry | null, ledger: CommittedLedger): boolean {
   if (entry === null) return true
-  return index <= ledger.lastIndex && ledger.at(index).entry.term === entry.term
+  return entry.index <= ledger.lastIndex && ledger.at(entry.index).entry.term === entry.term
 }
 
 // Computes quorums without the core's code, so that it can find bugs there. Slow but simple.

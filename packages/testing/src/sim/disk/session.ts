@@ -10,7 +10,13 @@ import {
   temporarySuffix,
 } from 'kontiki/internal/ports'
 import { ProcessEnded, type Schedule, type SimDisk } from './disk.ts'
-import { requireRule, SectorFile, SimReadFile, SimTemporaryFile, writeSomeSectors } from './files.ts'
+import {
+  requireRule,
+  SectorFile,
+  SimReadFile,
+  SimTemporaryFile,
+  writeSomeSectors,
+} from './files.ts'
 
 type Done = (error: Error | null) => void
 
@@ -230,7 +236,5 @@ function padWithZeros(head: Uint8Array, size: number): Uint8Array {
 }
 
 function totalLength(pieces: readonly Uint8Array[]): number {
-  let length = 0
-  for (const piece of pieces) length += piece.length
-  return length
+  return pieces.reduce((sum, { length }) => sum + length, 0)
 }

@@ -118,12 +118,8 @@ export class SimServer implements CheckedServer {
     const proposal = workload.propose()
     const take = ({ replica }: ServerProcess): void => {
       trace.add('propose', this.place, proposal.id)
-      replica.driver.propose(
-        proposal.id,
-        proposal.command,
-        'command',
-        this.pickForwarder(proposal.id),
-      )
+      const { id, command } = proposal
+      replica.driver.propose(id, command, 'command', this.pickForwarder(id))
     }
     const missed = (): void => {
       if (!this.isUp) proposal.status = 'refused'
@@ -277,11 +273,7 @@ export function openAsOperator<Log>(
     const isDamage = error instanceof StorageError && error.isRebuildable
     if (!isDamage || owner.disk.injectedErrors > 0 || owner.disk.hasEnded) throw error
     if (!damagePolicy.mayBeRebuilt(owner.place) || random.chance(0.2)) throw error
-    trace.add(
-      'fault',
-      owner.place,
-      `discards its log and copies it from the others: ${error.message}`,
-    )
+    trace.add('fault', owner.place, `discards its log for a rebuild: ${error.message}`)
     marks.hit('damaged log discarded')
     return open(true)
   }

@@ -170,11 +170,11 @@ export class Nemesis<S extends FaultTarget = FaultTarget> implements Director<S>
   }
 
   becameLeader(server: S): void {
-    this.ambush(() => server)
+    this.ambush(server)
   }
 
   accepted(server: S): void {
-    this.ambush(() => server)
+    this.ambush(server)
   }
 
   #scheduleNext(kind: FaultKind): void {
@@ -246,7 +246,7 @@ export class Nemesis<S extends FaultTarget = FaultTarget> implements Director<S>
   }
 
   /** Sometimes injects a fault right after a critical moment, such as a server's election. */
-  protected ambush(choose: () => S): void {
+  protected ambush(server: S, choose: () => S = () => server): void {
     const { random } = this
     const { ambushChance, downMs, raft } = this.world.options
     if (ambushChance === 0 || !random.chance(ambushChance)) return
@@ -254,16 +254,11 @@ export class Nemesis<S extends FaultTarget = FaultTarget> implements Director<S>
     const victim = choose()
     const forMs = this.around(2 * downMs)
     const how = random.pick(this.#ambushKinds)
+    const links = bothWays(...splitOffServer(victim.place, this.world.servers.length))
     this.later(delayMs, () => {
       if (how === 'pause') this.pause(victim, forMs, 'ambushes')
-      else if (how === 'cut') this.#isolate(victim, forMs)
+      else if (how === 'cut') this.cut(victim, forMs, 'ambushes', () => links)
       else this.crash(victim, how, 'ambushes')
-    })
-  }
-
-  #isolate(victim: S, forMs: Milliseconds): void {
-    this.cut(victim, forMs, 'ambushes', () => {
-      return bothWays(...splitOffServer(victim.place, this.world.servers.length))
     })
   }
 }
@@ -272,17 +267,9 @@ export class Nemesis<S extends FaultTarget = FaultTarget> implements Director<S>
 export class RaftNemesis extends Nemesis<SimServer> {
   declare readonly world: World
 
-  override becameLeader(server: SimServer): void {
-    this.ambush(() => this.#pickAmbushVictim(server))
-  }
-
-  override accepted(server: SimServer): void {
-    this.ambush(() => this.#pickAmbushVictim(server))
-  }
-
-  /** Picks the victim of a fault that follows an event on `server`: usually that server itself. */
-  #pickAmbushVictim(server: SimServer): SimServer {
-    return this.random.chance(0.8) ? server : this.victim()
+  /** Sometimes the fault strikes another server. */
+  protected override ambush(server: SimServer): void {
+    super.ambush(server, () => (this.random.chance(0.8) ? server : this.victim()))
   }
 
   /** Restarts the server later, unless the server is down for good. */

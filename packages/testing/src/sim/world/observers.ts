@@ -52,29 +52,23 @@ export class TrafficObserver {
     else if (fate === 'held') this.#marks.hit('message held back')
     const { state } = owner
     if (state === null) return
-    switch (message.kind) {
-      case 'requestVoteResponse':
-        this.#recordVoteCoverage(message.voteGranted, message)
-        break
-      case 'appendEntriesRequest':
-        if (message.entries.length > 1) this.#marks.hit('several entries in one message')
-        if (message.entries.length > 0) this.#recordInflightCoverage(state, message.to)
-        break
-      case 'installSnapshotRequest':
-        this.#chunkSent(message)
-        break
-      case 'appendEntriesResponse':
-        if (!message.success) this.#recordRejectionCoverage(state, message.hintIndex)
-        break
-      default:
-        break
+    const { kind } = message
+    if (kind === 'requestVoteResponse') this.#recordVoteCoverage(message.voteGranted, message)
+    else if (kind === 'installSnapshotRequest') this.#chunkSent(message)
+    else if (kind === 'appendEntriesRequest') {
+      if (message.entries.length > 1) this.#marks.hit('several entries in one message')
+      if (message.entries.length > 0) this.#recordInflightCoverage(state, message.to)
+    } else if (kind === 'appendEntriesResponse' && !message.success) {
+      this.#recordRejectionCoverage(state, message.hintIndex)
     }
   }
 
   noticed(owner: SimServer, notice: Notice): void {
     this.#trace.add('notice', owner.place, notice)
     this.#recordMembershipCoverage(owner, notice)
-    if (notice.kind === 'diskSpace') this.#recordDiskSpaceCoverage(notice.isFull)
+    if (notice.kind === 'diskSpace') {
+      this.#marks.hit(notice.isFull ? 'disk found full' : 'space found on a disk that was full')
+    }
     if (notice.kind !== 'roleChanged') return
     const wasLeader = this.#leaders.delete(owner)
     const { role, cause } = notice
@@ -110,7 +104,8 @@ export class TrafficObserver {
     if (!state.log.matches(last.index, last.term)) {
       this.#marks.hit('save completed whose entries were cut meanwhile')
     }
-    if (segmentsOn(owner) > 2) this.#marks.hit('log moved on to another segment')
+    const segments = [...owner.disk.files.keys()].filter((name) => name.startsWith('segment-'))
+    if (segments.length > 2) this.#marks.hit('log moved on to another segment')
   }
 
   applied(owner: SimServer, entry: Entry): void {
@@ -125,10 +120,6 @@ export class TrafficObserver {
     if (state.role.kind === 'leader' && entry.index > state.durableIndex) {
       this.#marks.hit('entry committed before its leader had saved it')
     }
-  }
-
-  #recordDiskSpaceCoverage(isFull: boolean): void {
-    this.#marks.hit(isFull ? 'disk found full' : 'space found on a disk that was full')
   }
 
   #recordVoteCoverage(voteGranted: boolean, { from, to, term }: Message): void {
@@ -175,24 +166,14 @@ export class TrafficObserver {
   }
 
   #recordMembershipCoverage(owner: SimServer, notice: Notice): void {
-    switch (notice.kind) {
-      case 'configurationAdopted':
-        this.#recordConfigurationCoverage(owner, notice)
-        break
-      case 'configurationCommitted':
-        if (isJoint(notice.configuration)) this.#marks.hit('joint configuration committed')
-        break
-      case 'learnerCaughtUp':
-        this.#marks.hit('learner caught up')
-        break
-      case 'removed':
-        this.#marks.hit('removed server informed')
-        break
-      case 'roleChanged':
-        if (notice.cause === 'removed') this.#marks.hit('leader left its cluster')
-        break
-      default:
-        break
+    const { kind } = notice
+    if (kind === 'configurationAdopted') this.#recordConfigurationCoverage(owner, notice)
+    else if (kind === 'learnerCaughtUp') this.#marks.hit('learner caught up')
+    else if (kind === 'removed') this.#marks.hit('removed server informed')
+    else if (kind === 'configurationCommitted' && isJoint(notice.configuration)) {
+      this.#marks.hit('joint configuration committed')
+    } else if (kind === 'roleChanged' && notice.cause === 'removed') {
+      this.#marks.hit('leader left its cluster')
     }
   }
 
@@ -251,12 +232,6 @@ export class TrafficObserver {
     else if (seen.isReceiving && !isReceiving)
       this.#marks.hit('snapshot made unnecessary by entries')
   }
-}
-
-function segmentsOn({ disk }: SimServer): number {
-  let count = 0
-  for (const name of disk.files.keys()) if (name.startsWith('segment-')) count += 1
-  return count
 }
 
 const refusalMarks: ReadonlyMap<ChangeRefusal, Mark> = new Map<ChangeRefusal, Mark>([

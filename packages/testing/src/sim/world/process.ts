@@ -153,6 +153,7 @@ export class ServerProcess {
 
   /** Handles a truncation of the log at `from`. The clients of those entries stop waiting. */
   cut(from: LogIndex): void {
+    this.#world.marks.hit('log cut')
     for (const [index, proposals] of this.#acceptedProposals) {
       if (index >= from) this.#world.workload.cut(proposals)
     }

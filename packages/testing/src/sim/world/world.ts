@@ -10,7 +10,6 @@ import {
   describeNotice,
   emptyConfiguration,
   isVoter,
-  type LogIndex,
   type Message,
   type Milliseconds,
   type Notice,
@@ -91,7 +90,7 @@ export class World extends CheckedSimulation {
     this.servers = this.serverIds.map((id, place) => this.#createServer(id, place))
     this.#initialConfiguration = initialConfigurationOf(this.servers.slice(0, founders), foreign)
     this.checkers = new Checkers(this.servers, {
-      logCut: (id, from) => this.#onLogTruncated(id, from),
+      logCut: (id, from) => this.serverNamed(id).life?.cut(from),
       initialConfiguration: this.#initialConfiguration,
     })
   }
@@ -197,11 +196,6 @@ export class World extends CheckedSimulation {
   #isEmptiedNonVoter({ state }: SimServer, peer: ServerId): boolean {
     const isVoting = state !== null && isVoter(state.configuration, peer)
     return this.faults.has(peer, 'emptiedDisks', 0) && !isVoting
-  }
-
-  #onLogTruncated(id: ServerId, from: LogIndex): void {
-    this.marks.hit('log cut')
-    this.serverNamed(id).life?.cut(from)
   }
 
   #createServer(id: ServerId, place: number): SimServer {
