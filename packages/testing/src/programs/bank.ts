@@ -166,7 +166,8 @@ export class Bank implements Workload {
       const add = async (id: number, change: number): Promise<number> => {
         const balance = Number((await tx.get(balanceSql, [id]))?.balance)
         const ms = random.chance(0.1) ? random.pick([50, 50, 3000]) : 0
-        if (ms > 50) world.faults.addOutage('cluster', 'slow transaction')
+        const untilMs = world.now + ms
+        if (ms > 50) world.faults.addOutage('cluster', 'slow writer', () => world.now < untilMs)
         if (ms > 0) await work(ms)
         await tx.run('UPDATE accounts SET balance = ? WHERE id = ?', [balance + change, id])
         return balance
@@ -189,7 +190,7 @@ export class Bank implements Workload {
     const { sum, count } = (await db.get(sql)) ?? {}
     this.#stage.check('transfers are serial', sum !== 0 && `the balances add up to ${sum}`)
     const what = `a query finds ${count} of ${least} transfers`
-    this.#stage.check('queries are current', !(Number(count) >= least) && what)
+    this.#stage.check('transfers are visible', !(Number(count) >= least) && what)
     this.#seenCount = Math.max(this.#seenCount, Number(count))
   }
 

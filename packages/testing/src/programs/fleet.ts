@@ -6,7 +6,6 @@ import type { Milliseconds } from 'kontiki/internal/raft'
 import type { Broken, Script, Workload, WorldServer } from '../sim/index.ts'
 import type { Members } from './members.ts'
 import { type Checks, electionName, lockName, Program } from './program.ts'
-import { checking } from './rules.ts'
 import type { Stage } from './stage.ts'
 import { dataPrefix, stateText } from './watches.ts'
 import type { SharedMembers } from './workers.ts'
@@ -39,9 +38,7 @@ export class Fleet implements Workload {
   }
 
   get running(): Program[] {
-    return [...this.#programs.values(), ...this.#workers.programs].filter(
-      ({ isRunning }) => isRunning,
-    )
+    return [...this.checks.programs].filter(({ isRunning }) => isRunning)
   }
 
   begin(): void {
@@ -87,7 +84,7 @@ export class Fleet implements Workload {
       const waiting = [...unanswered].find(({ isRunning }) => isRunning)
       return waiting === undefined ? null : `${waiting.name} gets no answer`
     })
-    checking('programs settle')
+    stage.check('programs settle', null)
     for (;;) {
       yield* world.wait(checkEveryMs * options.pace)
       const open = unmetExpectation(stage, this, sinceMs)
@@ -122,8 +119,7 @@ export class Fleet implements Workload {
     this.#programs.set(name, program)
     program.onCriticalMoment = (moment) => {
       if (this.#stage.isBeforeFaults || this.#stage.world.isHealed) return
-      if (moment === 'records an interval' && random.chance(0.3))
-        this.#faultAfterRequests(program, 0)
+      if (moment === 'relies on a lock' && random.chance(0.3)) this.#faultAfterRequests(program, 0)
       if (moment === 'is inside a revision' && random.chance(0.02)) this.#restartServers()
     }
     world.tell(`${name} starts`)
@@ -135,7 +131,10 @@ export class Fleet implements Workload {
     const stage = this.#stage
     const servers = stage.world.deployment.members
     if (program.runtime.process.isPaused) return
-    if (server !== null && (servers.length < 3 || servers.some(({ isUp }) => !isUp))) return
+    const areAllUp = servers.every((one) => one.isUp && !this.#closingServers.has(one))
+    // The end of a server kills its workers, which is a fault.
+    const killsTooEarly = stage.isBeforeFaults && stage.options.workersChance > 0
+    if (server !== null && (servers.length < 3 || !areAllUp || killsTooEarly)) return
     if (server !== null) this.#closingServers.add(server)
     const restart = async (): Promise<void> => {
       // If the server crashes meanwhile, `close` never resolves, and the nemesis restarts it.

@@ -50,12 +50,12 @@ export class History {
   generation = 0
   /** True after a restore or a recovery, until the first server has loaded the restored data. */
   awaitsRestoredData = false
-  readonly #world: HostWorld
+  readonly world: HostWorld
   readonly #existingKeys = new Map<string, KeyLifetime>()
   #revision = 1
 
   constructor(world: HostWorld) {
-    this.#world = world
+    this.world = world
   }
 
   get(key: string): KeyLifetime | undefined {
@@ -82,19 +82,15 @@ export class History {
     this.#revision = machine.watches.revision
     this.compactRevision = machine.watches.compactRevision
     for (const life of this.#existingKeys.values())
-      life.end = { atMs: this.#world.now, isByOperator: true }
+      life.end = { atMs: this.world.now, isByOperator: true }
     this.#existingKeys.clear()
     for (const entry of machine.page(everyKey, this.#revision, Infinity)) this.#recordPut(entry)
     this.onKeysChanged()
   }
 
-  recordRenewal(leaseId: bigint): void {
-    Object.assign(this.leases.get(leaseId) ?? {}, { servedAtMs: this.#world.now })
-  }
-
   /** Records any leases and revisions of this server's store that are not in the history yet. */
   record(machine: StoreMachine): void {
-    const [{ watches }, servedAtMs] = [machine, this.#world.now]
+    const [{ watches }, servedAtMs] = [machine, this.world.now]
     for (const { leaseId, ttlSeconds } of machine.leases())
       if (!this.leases.has(leaseId)) this.leases.set(leaseId, { ttlSeconds, servedAtMs })
     this.compactRevision = Math.max(this.compactRevision, watches.compactRevision)
@@ -122,7 +118,7 @@ export class History {
       return
     }
     const life = this.#existingKeys.get(key) as KeyLifetime
-    life.end = { atMs: this.#world.now, isByOperator: this.#world.faults.has('operator', 'acts') }
+    life.end = { atMs: this.world.now, isByOperator: this.world.faults.has('operator', 'acts') }
     this.#existingKeys.delete(key)
   }
 
@@ -157,8 +153,8 @@ export class RecordedStore extends MigratingStore {
 
   override *answerInSteps(query: StoreQuery, by: Principal): Steps<ListedResult> {
     const result = yield* super.answerInSteps(query, by)
-    if (query.kind === 'renewLease' && result.kind !== 'error')
-      this.#history.recordRenewal(query.leaseId)
+    const lease = query.kind === 'renewLease' && this.#history.leases.get(query.leaseId)
+    if (lease && result.kind !== 'error') lease.servedAtMs = this.#history.world.now
     return result
   }
 

@@ -82,11 +82,9 @@ export class Holders {
     this.#tokensByLock.set(name, [...tokens, { token: fencingToken, atMs: stage.now }])
     const holder = { name, program, life, noticeDeadlineMs, isHeld, signal, isOverdue: false }
     const rivals = this.#activeHolders().map((other) => other.life)
+    const older = stage.history.existing(name).filter((one) => one.createRevision < fencingToken)
     // A restore can bring back an older key after the program has read the keys.
-    if (!stage.hadRestore(askedAtMs))
-      rivals.push(
-        ...stage.history.existing(name).filter((one) => one.createRevision < fencingToken),
-      )
+    if (!stage.hadRestore(askedAtMs)) rivals.push(...older)
     const rival = rivals.find(({ key, leaseId, end }) => lockOf(key) === name && leaseId && !end)
     if (!life.end && !signal.aborted)
       stage.check('the oldest key holds', rival && `${what}, beside ${rival.key}`)
@@ -105,9 +103,10 @@ export class Holders {
     else if (isQuiet && !lives.some(({ end }) => end?.isByOperator))
       stage.check('losses have a cause', signal.aborted && `${what} without a fault`)
     // Ask only sometimes, because `lock` must also notice an expiry without `isHeld`.
-    if (life.end?.isByOperator === false && stage.random.chance(0.5))
-      stage.check('losses are noticed', isHeld() && `${what}, which isHeld beyond its lease`)
-    stage.world.later(handOverMs * stage.options.pace, () => {
+    if (signal.aborted || (life.end?.isByOperator === false && stage.random.chance(0.5)))
+      stage.check('losses are noticed', isHeld() && `${what}, and isHeld is wrongly true`)
+    // A lease lasts two thirds of its TTL without renewals, which is longer than a hand-over.
+    stage.world.later((2000 / 3) * ttlSeconds * stage.options.pace, () => {
       if (stage.isBeforeFaults) stage.check('locks are released', !life.end && `${what} in vain`)
     })
   }

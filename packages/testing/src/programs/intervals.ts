@@ -119,12 +119,6 @@ export class Intervals {
     } else this.#stage.check('slots run once', !isOwnFailure(error, program) && `a task: ${error}`)
   }
 
-  /** Notes that a program closes or has crashed. */
-  ended(program: ProcessRuntime): void {
-    const claim = this.#lastAttempts.get(program)
-    if (claim !== undefined) this.#excusedIntervals.add(claim.timeMs)
-  }
-
   /** Whether any interval later than `ms` has run. */
   hasRunSince(ms: Milliseconds): boolean {
     return this.#runs.some(({ timeMs }) => timeMs > ms)
@@ -134,7 +128,8 @@ export class Intervals {
   findMissingInterval(): Milliseconds | null {
     const { begunAtMs, faultsFromMs } = this.#stage
     const intervalMs = this.#intervalMs
-    for (const program of this.#lastAttempts.keys()) if (program.process.isGone) this.ended(program)
+    for (const [{ process }, { timeMs }] of this.#lastAttempts)
+      if (process.isGone) this.#excusedIntervals.add(timeMs)
     const due = [...this.#recordedIntervals(), ...this.#skippedIntervals]
     const firstMs = Math.ceil(begunAtMs / intervalMs + 0.5) * intervalMs
     for (let ms = firstMs; ms + intervalMs < faultsFromMs; ms += intervalMs) {

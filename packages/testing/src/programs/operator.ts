@@ -74,10 +74,7 @@ export class OperatorActions implements Workload {
     world.faults.addOutage('cluster', 'restore', () => stage.history.generation === 0)
     wanted.clear()
     for (const server of world.servers) server.crash(random.pick(['kill', 'power']))
-    yield* stage.finish(
-      'the tool',
-      backup === null ? this.#recoverFrom(left) : this.#restoreBackup(backup),
-    )
+    yield* stage.finish('the tool', backup ? this.#restoreBackup(backup) : this.#recoverFrom(left))
     yield* world.wait(stage.drawMs(200, 2000))
     const what = backup === null ? 'cluster recovered from one directory' : 'backup restored'
     stage.trace(what)
@@ -169,12 +166,8 @@ export class OperatorActions implements Workload {
   async #recoverFrom(server: WorldServer): Promise<void> {
     const tools = this.#directoryToolsOf(server)
     const old = await withRecoveredLog(tools.openLog(), async (log, { entries, currentTerm }) => {
-      return {
-        snapshot: latestSnapshot(log.snapshots),
-        entries,
-        isStore: true,
-        term: currentTerm + 1,
-      }
+      const snapshot = latestSnapshot(log.snapshots)
+      return { snapshot, entries, isStore: true, term: currentTerm + 1 }
     })
     server.disk.wipe()
     const cluster = { serverId: server.id, address: server.address, bumpRevision: null }

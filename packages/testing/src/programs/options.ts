@@ -49,8 +49,10 @@ export function drawOptions(random: Random, overrides: Overrides, hasSql: boolea
   const pace = isPlain ? random.pick([1, 1, 10]) : 1
   // The fault phase gets only a share of the time. The later phases use the remainder.
   const durationMs = overrides.safetyMs * pace * (isPlain ? 0.7 : 0.5)
-  const calmMs = isPlain ? random.pick([0, 0.3, 0.6]) * durationMs : 0
   const hasUpgrade = !isPlain && random.chance(0.4)
+  const hasAccessControl = !isPlain && random.chance(0.4)
+  const isSteady = kind === 'onDisk' && !hasUpgrade && !hasAccessControl
+  const calmMs = isSteady ? random.pick([0, 0.3, 0.6]) * durationMs : 0
   const activities: ActivityName[] = random.shuffle(activityNames).slice(0, random.integer(2, 3))
   if (hasUpgrade) activities.push('machine')
   if (!isPlain && random.chance(0.6) && hasSql) activities.push('bank')
@@ -60,7 +62,7 @@ export function drawOptions(random: Random, overrides: Overrides, hasSql: boolea
     ...hosts,
     ...drawSettings(random, pace),
     ...drawFaults(random, hosts, pace),
-    ...{ pace, calmMs, hasUpgrade, activities, hasStore: true, hasLedger: false },
+    ...{ pace, calmMs, hasUpgrade, hasAccessControl, activities, hasStore: true, hasLedger: false },
     safetyMs: durationMs - calmMs,
     // The deadlines in the fault-free period assume a fast disk and network.
     disk: { ...hosts.disk, syncMeanMs: calmMs > 0 ? 0.5 : hosts.disk.syncMeanMs },
@@ -70,8 +72,7 @@ export function drawOptions(random: Random, overrides: Overrides, hasSql: boolea
     segmentBytes: ((hosts.tailBytes ?? Infinity) <= 1000 ? 16 : 64) * 1024,
     reserveBytes: 64 * 1024,
     historyMs: random.pick([1000, 3000, 300_000]) * pace,
-    workersChance: isPlain ? 0 : random.pick([0.4, 1]),
-    hasAccessControl: !isPlain && random.chance(0.4),
+    workersChance: isPlain ? 0 : random.pick([hasUpgrade ? 1 : 0.4, 1]),
     hasWrongClock:
       kind === 'onDisk' &&
       servers >= 3 &&

@@ -100,19 +100,11 @@ const checkEndlessRun: CallSequence = async (store, name, expect) => {
 const checkBusyLock: CallSequence = async (store, name, expect) => {
   const election = store.election(name)
   const leadership = await election.campaign({ ttl: '1h' })
-  const attempt = (wait: string | false) => {
-    return store
-      .lock(name, () => 'free', { wait })
-      .catch((error) => {
-        return error instanceof LockBusyError ? 'busy' : Promise.reject(error)
-      })
-  }
+  const ifBusy = (error: unknown) => error instanceof LockBusyError || Promise.reject(error)
+  const isBusy = (wait: string | false) => store.lock(name, () => false, { wait }).catch(ifBusy)
   try {
     expect('leader', (await election.leader())?.fencingToken, leadership.fencingToken)
-    expect('a lock that is taken', await Promise.all([attempt(false), attempt('200ms')]), [
-      'busy',
-      'busy',
-    ])
+    expect('whether it is busy', await Promise.all([isBusy(false), isBusy('200ms')]), [true, true])
   } finally {
     await leadership.resign()
   }

@@ -62,7 +62,7 @@ export class Program {
   /** A hook for injecting a fault. It is called once, when the program sends its next request. */
   onNextRequest: (() => void) | null = null
   /** A hook for injecting faults at critical moments, which random timing would rarely hit. */
-  onCriticalMoment: (moment: 'records an interval' | 'is inside a revision') => void = () => {}
+  onCriticalMoment: (moment: 'relies on a lock' | 'is inside a revision') => void = () => {}
   /** The checker of the program's open watch; null if none is open. */
   watch: WatchCheck | null = null
   /** The keys and the leader's token that `observe` reported last; null while not observing. */
@@ -94,16 +94,11 @@ export class Program {
     this.#stage = stage
     this.#checks = checks
     this.#acknowledgedChanges = stage.history.acknowledgedCount
-    this.#store = runtime.addMachines(
-      store,
-      connection.bytes,
-      additionalMachinesOf(stage, version),
-      timeoutMs,
-      member,
-    )
+    const machines = additionalMachinesOf(stage, version)
+    this.#store = runtime.addMachines(store, connection.bytes, machines, timeoutMs, member)
     runtime.onRequest = (command) => {
       if (command !== null && checks.intervals.inspectCommand(runtime, command)) {
-        this.onCriticalMoment('records an interval')
+        this.onCriticalMoment('relies on a lock')
       }
       const { onNextRequest } = this
       this.onNextRequest = null
@@ -119,8 +114,10 @@ export class Program {
   start(chance: number): void {
     const { random, options } = this.#stage
     const activities = options.activities.filter(() => random.chance(chance))
-    this.#checks.programs.add(this)
-    const queue = new QueueUser(this.#stage, this.#checks.jobs, this.#store, this)
+    const { programs, keys, jobs } = this.#checks
+    const { machines } = this.#store
+    programs.add(this)
+    const queue = new QueueUser(this.#stage, jobs, this.#store, this)
     const tasks: Record<ActivityName, readonly (() => Promise<void>)[]> = {
       lock: [() => this.#useLock()],
       election: [
@@ -139,7 +136,7 @@ export class Program {
       ],
       private: [() => usePrivateKeys(this.#stage, this.#store)],
       queue: [() => queue.call(), () => queue.work()],
-      machine: [() => this.#useMachine()],
+      machine: [async () => keys.checkUnique('add', await machines.ledger.commands.add())],
       bank: [() => this.#useBank()],
     }
     for (const task of activities.flatMap((name) => tasks[name])) {
@@ -154,7 +151,6 @@ export class Program {
 
   async close(): Promise<void> {
     this.#stage.trace(`${this.name} closes its store`)
-    this.#checks.intervals.ended(this.runtime)
     this.#stage.world.faults.addOutage(this.name, 'closes', () => !this.runtime.process.isGone)
     await this.#store.close()
     if (!(this.#store instanceof MemberStore)) return
@@ -162,7 +158,7 @@ export class Program {
   }
 
   /** Awaits a call that was just made. Throws its error, unless a fault explains it. */
-  tolerate(call: Promise<unknown>): Promise<boolean> {
+  tolerate(call: Promise<unknown>): Promise<unknown> {
     const own = call.catch((error) => isOwnFailure(error, this.runtime) || Promise.reject(error))
     return tolerate(this.#stage, this.name, own)
   }
@@ -195,24 +191,19 @@ export class Program {
   /** Holds a lock for a random time, sometimes longer than its TTL, and then calls `released`. */
   async #workWhileHolding({ signal }: LockHandle, released: () => void): Promise<void> {
     const stage = this.#stage
-    await this.work(stage.drawMs(0, stage.random.pick([300, 300, 6000])), signal)
+    const mostMs = stage.random.pick([300, 300, 6000])
+    if (mostMs > 1000 * ttlSeconds) this.onCriticalMoment('relies on a lock')
+    await this.work(stage.drawMs(0, mostMs), signal)
     released()
   }
 
   async #useLock(): Promise<void> {
     const { now, random, marks } = this.#stage
     const { holders } = this.#checks
-    const lists = [
-      [lockName],
-      [lockName],
-      [innerLockName],
-      random.shuffle([lockName, innerLockName]),
-    ]
-    const names = random.pick(lists)
+    const both = random.shuffle([lockName, innerLockName])
+    const names = random.pick([[lockName], [lockName], [innerLockName], both])
     let checkOutcome = (_isLost: boolean): void => {}
     const action = async (lock: LockHandle): Promise<void> => {
-      if (lock.signal.aborted)
-        this.#stage.check('losses are noticed', lock.isHeld() && `${names} is held after its loss`)
       if (names.length > 1) marks.hit('list of locks acquired')
       const releases = names.map((name) => holders.acquired(this.runtime, name, lock, now))
       await this.#workWhileHolding(lock, () => {
@@ -249,10 +240,6 @@ export class Program {
     for (const program of [...checks.programs].filter(({ isRunning }) => isRunning)) {
       program.runtime.after(0, () => stage.spawn(program.tolerate(read(program))))
     }
-  }
-
-  async #useMachine(): Promise<void> {
-    this.#checks.keys.checkUnique('add', await this.#store.machines.ledger.commands.add())
   }
 
   async #useExpiringKeys(): Promise<void> {

@@ -1,44 +1,33 @@
-/** The checks of a run of programs, each with the guarantee that rests on it. */
+/** The checks of a run of programs, by the guarantee that rests on them. */
 import { type Broken, defineChecks } from '../sim/index.ts'
 
-const ofStore = {
-  'errors have a cause': 'promises are kept',
-  'programs settle': 'liveness',
-  'closed is unhealthy': 'promises are kept',
-  'counts are unique': 'exactly once',
-  'reads are current': 'linearizability',
-  'outcomes are true': 'exactly once',
-  'results are as known': 'promises are kept',
-  'keys expire on time': 'leases last',
-  'watches miss nothing': 'watches are complete',
-  'observed states exist': 'observe reports the state',
-  'leases count as served': 'leases last',
-  'the oldest key holds': 'one holder',
-  'tokens rise': 'fencing tokens rise',
-  'losses are noticed': 'one holder',
-  'losses have a cause': 'promises are kept',
-  'locks are released': 'close releases locks',
-  'slots run once': 'one run in each interval',
-  'jobs are kept': 'no job is lost',
-  'jobs have one state': 'no job is lost',
-  'jobs commit once': 'exactly once',
-  'claims are allowed': 'jobs start as allowed',
-  'starts are allowed': 'jobs start as allowed',
-  'access is refused': 'permissions hold',
-  'votes are handed over': 'seats are kept',
-  'versions await workers': 'promises are kept',
-  'snapshots keep objects': 'one outcome on all servers',
-} as const
+const rules = [
+  ['promises are kept', 'errors have a cause', 'losses have a cause', 'results are as known'],
+  ['promises are kept', 'closed is unhealthy', 'versions await workers'],
+  ['liveness', 'programs settle'],
+  ['exactly once', 'counts are unique', 'outcomes are true', 'jobs commit once'],
+  ['linearizability', 'reads are current', 'transfers are visible'],
+  ['serializability', 'transfers are serial', 'transfers commit once'],
+  ['leases last', 'keys expire on time', 'leases count as served'],
+  ['watches are complete', 'watches miss nothing'],
+  ['observe reports the state', 'observed states exist'],
+  ['one holder', 'the oldest key holds', 'losses are noticed'],
+  ['fencing tokens rise', 'tokens rise'],
+  ['close releases locks', 'locks are released'],
+  ['one run in each interval', 'slots run once'],
+  ['no job is lost', 'jobs are kept', 'jobs have one state'],
+  ['jobs start as allowed', 'claims are allowed', 'starts are allowed'],
+  ['permissions hold', 'access is refused'],
+  ['seats are kept', 'votes are handed over'],
+  ['one outcome on all servers', 'snapshots keep objects'],
+] as const
 
-const ofSql = {
-  'queries are current': 'linearizability',
-  'transfers are serial': 'serializability',
-  'transfers commit once': 'exactly once',
-} as const
+export type Rule = Exclude<(typeof rules)[number][number], Broken>
 
-export type Rule = keyof typeof ofStore | keyof typeof ofSql
-export const guarantees: Record<Rule, Broken> = { ...ofStore, ...ofSql }
-
-const checkingStore = defineChecks('programs', Object.keys(ofStore))
-const checkingSql = defineChecks('SQL', Object.keys(ofSql))
-export const checking = (rule: Rule): boolean => (rule in ofSql ? checkingSql : checkingStore)(rule)
+export const checks = {} as Record<Rule, { readonly broken: Broken; count(): boolean }>
+for (const [broken, ...names] of rules) {
+  for (const name of names) {
+    const checking = defineChecks(name.startsWith('transfers') ? 'SQL' : 'programs', [name])
+    checks[name] = { broken, count: () => checking(name) }
+  }
+}

@@ -5,8 +5,8 @@
  */
 import { isDeepStrictEqual } from 'node:util'
 import { defineMachine } from 'kontiki/internal/library'
-import { ClusterError } from '../cluster-types.ts'
 import { openCluster } from '../open-cluster.ts'
+import { problemOf } from './bad-deploys.ts'
 import type { Stage } from './stage.ts'
 
 interface Account {
@@ -73,7 +73,7 @@ export async function checkSharedState(stage: Stage, seed: number): Promise<void
   const expected = emptyState()
   // Also test shared objects and null prototypes separately: one can hide a bug in the other.
   const used = random.pick([['issue', 'pay'], ['visit'], ['issue', 'pay', 'visit']] as const)
-  try {
+  const problem = await problemOf(cluster, async () => {
     for (let count = 0; count < commandCount; count++) {
       const command = random.pick<keyof typeof commands>(used)
       const name = random.pick(['ada', 'bob', 'constructor', 'toString'])
@@ -84,13 +84,8 @@ export async function checkSharedState(stage: Stage, seed: number): Promise<void
     }
     await cluster.settle()
     const found = await cluster.queries.summary()
-    const differs = !isDeepStrictEqual(found, summarize(expected))
     const [one, other] = [found, summarize(expected)].map((value) => JSON.stringify(value))
-    stage.check('snapshots keep objects', differs && `the state is ${one}, not ${other}`)
-  } catch (error) {
-    if (!(error instanceof ClusterError)) throw error
-    stage.check('snapshots keep objects', error.message)
-  } finally {
-    await cluster.close()
-  }
+    return isDeepStrictEqual(found, summarize(expected)) ? null : `a state is ${one}, not ${other}`
+  })
+  stage.check('snapshots keep objects', problem)
 }

@@ -1,12 +1,12 @@
 /** The context that all workloads of a simulation with user programs share. */
 import type { Random } from 'kontiki/internal/base/random.js'
-import type { Milliseconds } from 'kontiki/internal/raft'
+import { type Milliseconds, serversOf } from 'kontiki/internal/raft'
 import type { Broken, HostWorld, Marks, Script } from '../sim/index.ts'
 import { ClusterProcess } from '../sim/index.ts'
 import { SimulatedConnection, SimulatedProgram, untrackedWaits } from '../simulated-program.ts'
 import { History } from './history.ts'
 import type { ProgramOptions } from './options.ts'
-import { checking, guarantees, type Rule } from './rules.ts'
+import { checks, type Rule } from './rules.ts'
 
 /** The effect of a graceful restart: an election, and a client's attempt and back-off. */
 export const handOverMs = 1500
@@ -53,8 +53,9 @@ export class Stage {
 
   /** Whether an outage of this program or of the cluster can have had an effect since a time. */
   hadOutage(name: string, sinceMs: Milliseconds): boolean {
-    const { faults, running, deployment, options } = this.world
+    const { faults, running, deployment, options, checkers } = this.world
     const servers = [...running, ...deployment.members].map((server) => server.name)
+    if (checkers !== null) servers.push(...serversOf(checkers.committedConfiguration()))
     const effectMs = this.isBeforeFaults && options.calmMs > 0 ? handOverMs : recoveryMs
     return faults.healthySince(name, 'cluster', ...servers) + effectMs * options.pace >= sinceMs
   }
@@ -84,7 +85,7 @@ export class Stage {
 
   /** Counts a check as active, and fails the run if the check has found a problem. */
   check(rule: Rule, problem: string | false | null | undefined): void {
-    if (checking(rule) && problem) this.fail(guarantees[rule], problem)
+    if (checks[rule].count() && problem) this.fail(checks[rule].broken, problem)
   }
 
   /** Runs a task in the background. The run fails if it rejects. */

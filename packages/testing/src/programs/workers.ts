@@ -17,7 +17,7 @@ import {
 } from '../sim/index.ts'
 import type { SimulatedMember } from '../simulated-member.ts'
 import type { Members } from './members.ts'
-import type { Checks, Program } from './program.ts'
+import type { Checks } from './program.ts'
 import { SharedHost } from './shared-host.ts'
 import type { Stage } from './stage.ts'
 
@@ -40,11 +40,6 @@ export class SharedMembers implements Workload {
     this.#hosts = new Map(
       shared.map((one) => [one, new SharedHost(stage, checks, one, this.#random)]),
     )
-  }
-
-  get programs(): Program[] {
-    const workers = [...this.#hosts.values()].flatMap((host) => [...host.workers])
-    return workers.flatMap(({ program }) => program ?? [])
   }
 
   /** Whether a worker has started the member of this server. */
