@@ -12,11 +12,6 @@ export const about =
 /** The number of the client among the four processes. */
 const client = 3
 
-/** Returns the CPU time of each process. Other load on the machine hardly affects it. */
-function cpuOf(group) {
-  return Promise.all(group.members.map((_, number) => group.ask(number, 'cpu')))
-}
-
 export async function run({ levels, payloadBytes, warmUpMs, measureMs, kinds }) {
   const group = await Group.start(program, { payloadBytes }, client + 1)
   try {
@@ -25,9 +20,10 @@ export async function run({ levels, payloadBytes, warmUpMs, measureMs, kinds }) 
       await group.ask(client, 'run', { kind, ...warming })
       for (const inFlight of levels) {
         const leader = await group.find('leads')
-        const before = await cpuOf(group)
+        // Other load on the host hardly affects the CPU time.
+        const before = await group.askAll('cpu')
         const result = await group.ask(client, 'run', { kind, inFlight, warmUpMs, measureMs })
-        const after = await cpuOf(group)
+        const after = await group.askAll('cpu')
         const unit = kind === 'mixed' ? 'operations/s' : `${kind}s/s`
         rows.push({ what: `kv ${kind}`, inFlight, payloadBytes, unit, ...result })
         const microseconds = (number) => (after[number] - before[number]) / result.ran

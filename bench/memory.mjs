@@ -42,33 +42,14 @@ async function withLeader({ payloadBytes }, options, action) {
 
 function residentUnderLoad({ warmUpMs, measureMs, ...settings }) {
   return withLeader(settings, {}, async (group, leader) => {
-    const watch = watchMemory(group, leader)
-    await group.ask(leader, 'run', { inFlight: 1000, warmUpMs, measureMs })
-    return { ...(await watch.end()), entries: await group.ask(leader, 'applied') }
+    const load = group.ask(leader, 'run', { inFlight: 1000, warmUpMs, measureMs })
+    const resident = async () => (await group.ask(leader, 'memory')).rss
+    const samples = []
+    do samples.push(await resident())
+    while (!(await Promise.race([load, delay(1000)])))
+    const mostBytes = Math.max(...samples, await resident())
+    return { mostBytes, entries: await group.ask(leader, 'applied') }
   })
-}
-
-/** Measures the resident memory of a process once per second. */
-function watchMemory(group, number) {
-  let [mostBytes, isOver] = [0, false]
-  const look = async () => {
-    const { rss } = await group.ask(number, 'memory')
-    mostBytes = Math.max(mostBytes, rss)
-  }
-  const watching = (async () => {
-    while (!isOver) {
-      await look()
-      await delay(1000)
-    }
-  })()
-  return {
-    end: async () => {
-      isOver = true
-      await watching
-      await look()
-      return { mostBytes }
-    },
-  }
 }
 
 function bytesOfEntry(settings) {

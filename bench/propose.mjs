@@ -10,11 +10,6 @@ export const about =
   'openServer().propose() inside the leader: three processes on one host, TCP, real disk, synced ' +
   'before each acknowledgement, exactly-once session'
 
-/** Returns the CPU time of each process. Other load on the machine hardly affects it. */
-function cpuOf(group) {
-  return Promise.all(group.members.map((_, number) => group.ask(number, 'cpu')))
-}
-
 export async function run({ levels, payloadBytes, warmUpMs, measureMs }) {
   const group = await Group.start(program, { payloadBytes }, servers)
   try {
@@ -22,9 +17,10 @@ export async function run({ levels, payloadBytes, warmUpMs, measureMs }) {
     const rows = []
     await group.ask(leader, 'run', warming)
     for (const inFlight of levels) {
-      const before = await cpuOf(group)
+      // Other load on the host hardly affects the CPU time.
+      const before = await group.askAll('cpu')
       const result = await group.ask(leader, 'run', { inFlight, warmUpMs, measureMs })
-      const after = await cpuOf(group)
+      const after = await group.askAll('cpu')
       rows.push({ what: 'propose', servers, inFlight, payloadBytes, unit: 'commands/s', ...result })
       const microseconds = (number) => {
         return (

@@ -1,22 +1,12 @@
 /** One of three members of a store with many keys, which can serve the console. */
-import { join } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { openStore } from 'kontiki'
 import { serveConsole } from 'kontiki/console'
 import { memberOf, putOf, type RunningStore } from 'kontiki/internal/store-api'
-import { answerParent } from '../load/group.mjs'
+import { answerParent, fromParent } from '../load/group.mjs'
 
-interface Given {
-  readonly number: number
-  readonly ports: readonly number[]
-  readonly directory: string
-  readonly keys: number
-}
-
-const { number, ports, directory, keys }: Given = JSON.parse(process.argv[2] ?? '')
-const id = `s${number}`
-const servers = Object.fromEntries(ports.map((port, at) => [`s${at}`, `127.0.0.1:${port}`]))
-const opened = openStore({ id, servers, dataDir: join(directory, id), bootstrap: true })
+const { place, keys } = fromParent<{ keys: number }>()
+const opened = openStore(place)
 
 answerParent({
   start: async (): Promise<void> => (await opened).ready(),

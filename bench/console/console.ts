@@ -4,6 +4,7 @@ import { existsSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { connectStore, type Store, textCodec } from 'kontiki'
+import type { Row } from '../load/benchmark.js'
 import { Group } from '../load/group.mjs'
 
 const keys = Number(process.env.KONTIKI_BENCH_KEYS ?? 1_000_000)
@@ -11,12 +12,6 @@ const keys = Number(process.env.KONTIKI_BENCH_KEYS ?? 1_000_000)
 export const about = `the console of a leader with ${keys} keys: its first page, and puts beside it`
 
 export const roundsMax = 1
-
-interface Row {
-  readonly what: string
-  readonly unit: string
-  readonly value: number
-}
 
 const program = fileURLToPath(new URL('./console-server.js', import.meta.url))
 const browserFolder = new URL('../../packages/page/test/browser/', import.meta.url)
@@ -29,7 +24,7 @@ const turns = [...'.oo..oo..oo..oo.'].map((turn) => turn === 'o')
 export async function run(): Promise<Row[]> {
   const group = await Group.start(program, { keys })
   try {
-    await Promise.all([0, 1, 2].map((number) => group.ask(number, 'fill')))
+    await group.askAll('fill')
     const leader = await group.find('leads')
     const url = await group.ask<string>(leader, 'serve')
     const firstPageMs = await timesOfFirstPage(url)

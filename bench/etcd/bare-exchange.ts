@@ -11,8 +11,7 @@ const program = fileURLToPath(new URL('./bare-member.js', import.meta.url))
 export async function measureBareExchange(measureMs: number): Promise<number> {
   const group = await Group.start(program, {})
   try {
-    const connecting = [0, 1, 2].map((number) => group.ask<number[]>(number, 'connect'))
-    const [ports = []] = await Promise.all(connecting)
+    const [ports = []] = await group.askAll<number[]>('connect')
     let answered = (): void => {}
     const sockets = ports.map((port) => readMessages(connect(port, '127.0.0.1'), () => answered()))
     let index = 0

@@ -3,16 +3,10 @@ import { once } from 'node:events'
 import { constants, openSync, write, writeFileSync } from 'node:fs'
 import { connect, createServer, type Socket } from 'node:net'
 import { join } from 'node:path'
-import { answerParent } from '../load/group.mjs'
+import { answerParent, fromParent } from '../load/group.mjs'
 import { type Kind, kinds, message, messageBytes, readMessages } from './bare-messages.ts'
 
-interface Given {
-  readonly number: number
-  readonly ports: readonly number[]
-  readonly directory: string
-}
-
-const { number: me, ports, directory } = JSON.parse(process.argv[2] as string) as Given
+const { number: me, ports, directory } = fromParent()
 const leader = 0
 const logEntries = 32_768
 

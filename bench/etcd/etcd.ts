@@ -9,7 +9,8 @@ import { connect } from 'node:net'
 import { setTimeout as delay } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { waitFor } from '@kontiki/testing/internal/process'
-import { type Delayed, makeDirectory } from '../load/group.mjs'
+import type { Row, Settings } from '../load/benchmark.js'
+import { makeDirectory } from '../load/group.mjs'
 import { columns, figure, median } from '../load/table.mjs'
 import { buildDriver, LineProcess } from '../peers/line-process.mjs'
 import { measureBareExchange } from './bare-exchange.ts'
@@ -48,24 +49,6 @@ const workloads: Readonly<Record<string, Workload>> = {
 }
 
 export const kindNames = ['idle', ...Object.keys(workloads), 'restart', 'crash']
-
-interface Settings {
-  readonly kinds?: readonly string[]
-  readonly systems: readonly string[]
-  readonly hasTls: boolean
-  readonly node?: string
-  readonly measureMs: number
-  readonly delayMs: number
-  readonly delayed: Delayed
-}
-
-interface Row {
-  /** The system, a space, and the figure. */
-  readonly what: string
-  readonly unit: string
-  readonly value: number
-  readonly failed?: number
-}
 
 interface Measured {
   readonly ran: number

@@ -1,6 +1,7 @@
 /** The benchmark `size`: what a large store costs in Kontiki and in etcd. */
 import { rmSync } from 'node:fs'
 import { setTimeout as delay } from 'node:timers/promises'
+import type { Settings } from '../load/benchmark.js'
 import { makeDirectory } from '../load/group.mjs'
 import { columns } from '../load/table.mjs'
 import { kontikiOn } from './etcd-servers.ts'
@@ -14,14 +15,6 @@ export const roundsMax = 1
 
 /** The steps after the fill. Only `join-under-writes` is not run by default. */
 export const kindNames = ['restart', 'join', 'join-under-writes', 'rewrite']
-
-interface Settings {
-  readonly kinds?: readonly string[]
-  readonly systems: readonly string[]
-  readonly sizesGiB: readonly number[]
-  readonly valueBytes: readonly number[]
-  readonly node?: string
-}
 
 interface Row {
   /** The system, the store and the figure, separated by a colon and a space. */

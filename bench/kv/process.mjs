@@ -22,7 +22,6 @@ async function start() {
     const dataDir = join(directory, id)
     const settings = { id, servers: addresses, dataDir, bootstrap: true, ...options }
     server = (await openStore(settings)).server
-    server.on('role', ({ role }) => role === 'leader' && process.send({ event: 'leads' }))
     return true
   }
   store = connectStore({ servers: addresses, timeoutMs: 30_000, values: bytesCodec })
@@ -46,6 +45,5 @@ answerParent({
     const { user, system } = process.cpuUsage()
     return user + system
   },
-  memory: () => process.memoryUsage(),
   run: ({ kind, ...settings }) => closedLoop({ ...settings, operation: operations[kind] }),
 })

@@ -6,6 +6,7 @@ export type Delayed = (ports: readonly number[]) => Promise<readonly number[]>
 export class Group {
   static start(program: string, settings: object, count?: number, delayed?: Delayed): Promise<Group>
   ask<Answer>(number: number, ask: string, more?: object): Promise<Answer>
+  askAll<Answer>(ask: string, more?: object): Promise<Answer[]>
   find(ask: string): Promise<number>
   stop(): Promise<void>
 }
@@ -13,3 +14,10 @@ export class Group {
 export function answerParent(answers: Readonly<Record<string, (message: never) => unknown>>): void
 
 export function makeDirectory(name: string): string
+
+export function fromParent<Settings = unknown>(): Settings & {
+  number: number
+  ports: readonly number[]
+  directory: string
+  place: { id: string; servers: string; listen: string; dataDir: string; bootstrap: true }
+}

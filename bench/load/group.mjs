@@ -27,7 +27,7 @@ export class Group {
     group.settings = { ...settings, reachedAt: await delayed?.(group.ports) }
     for (let number = 0; number < count; number++) group.#add(number)
     try {
-      await Promise.all(group.members.map((_, number) => group.ask(number, 'start')))
+      await group.askAll('start')
     } catch (error) {
       await group.stop()
       throw error
@@ -74,6 +74,11 @@ export class Group {
     })
   }
 
+  /** Asks all processes at once. */
+  askAll(ask, more) {
+    return Promise.all(this.members.map((_, number) => this.ask(number, ask, more)))
+  }
+
   /** Asks the processes until one answers `true`. Resolves to its number. */
   find(ask) {
     const look = async () => {
@@ -113,4 +118,14 @@ export function answerParent(answers) {
     }
   })
   process.on('disconnect', () => process.exit(0))
+}
+
+/** In a child process: the group's settings, and the options that make the process a member. */
+export function fromParent() {
+  const given = JSON.parse(process.argv[2])
+  const { number, ports, reachedAt = ports, directory } = given
+  const servers = reachedAt.map((port, at) => `s${at}=127.0.0.1:${port}`).join()
+  const [id, listen] = [`s${number}`, `127.0.0.1:${ports[number]}`]
+  const place = { id, servers, listen, dataDir: join(directory, id), bootstrap: true }
+  return { ...given, place }
 }

@@ -1,4 +1,5 @@
 /** Formats results as a text table. */
+import { tableLines } from '@kontiki/server/internal/cli/output.js'
 
 export function median(values) {
   const sorted = values.filter((value) => Number.isFinite(value)).sort((a, b) => a - b)
@@ -16,17 +17,8 @@ export function figure(value) {
 
 /** Formats a table. The first column is text; the others are numbers, aligned to the right. */
 export function columns(head, rows) {
-  const lines = [head, ...rows]
-  const widths = head.map((_, at) => Math.max(...lines.map((line) => line[at].length)))
-  return lines
-    .map((line) => {
-      return line
-        .map((cell, at) => (at === 0 ? cell.padEnd(widths[at]) : cell.padStart(widths[at])))
-        .join('  ')
-        .trimEnd()
-    })
-    .map((line) => `${line}\n`)
-    .join('')
+  const titles = head.map((title, at) => ({ title, align: at === 0 ? 'left' : 'right' }))
+  return `${tableLines(titles, rows).join('\n')}\n`
 }
 
 export function table(figures) {

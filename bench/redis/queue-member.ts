@@ -1,23 +1,13 @@
 /** One of three programs that add and run jobs: with `openStore`, or with BullMQ. */
 import { createRequire } from 'node:module'
-import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { type MemberStore, openStore } from 'kontiki'
 import { decodeStoreResult, encodeStoreRequest } from 'kontiki/internal/store'
-import { answerParent } from '../load/group.mjs'
+import { answerParent, fromParent } from '../load/group.mjs'
 import { closedLoop } from '../load/loops.mjs'
 
-interface Given {
-  readonly number: number
-  readonly ports: readonly number[]
-  readonly reachedAt: readonly number[]
-  readonly directory: string
-  readonly quotaBytes?: number
-  /** Only for BullMQ: where each program reaches the primary. */
-  readonly primaryPorts?: readonly number[]
-}
-
-const given = JSON.parse(process.argv[2] as string) as Given
+/** Only BullMQ has `primaryPorts`: where each program reaches the primary. */
+const given = fromParent<{ quotaBytes?: number; primaryPorts?: readonly number[] }>()
 
 /** An input has 200 bytes as JSON. */
 interface Input {
@@ -50,11 +40,8 @@ const now = (): number => Number(process.hrtime.bigint()) / 1e6
 const text = 'x'.repeat(160)
 const add = (delay?: string) => jobs.add({ addedAt: now().toFixed(3).padStart(16), text }, delay)
 
-async function openKontiki({ number, ports, reachedAt, directory, quotaBytes }: Given) {
-  const servers = reachedAt.map((port, at) => `s${at}=127.0.0.1:${port}`).join()
-  const own = { id: `s${number}`, listen: `127.0.0.1:${ports[number]}` }
-  const data = { dataDir: join(directory, own.id), ...(quotaBytes && { quotaBytes }) }
-  store = await openStore({ ...own, ...data, servers, bootstrap: true })
+async function openKontiki({ place, quotaBytes }: typeof given) {
+  store = await openStore({ ...place, ...(quotaBytes && { quotaBytes }) })
   await store.ready()
   const queue = store.queue<Input>('jobs')
   jobs = {

@@ -3,7 +3,8 @@ import { execFileSync } from 'node:child_process'
 import { existsSync } from 'node:fs'
 import { setTimeout as delay } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
-import { type Delayed, Group } from '../load/group.mjs'
+import type { Row, Settings } from '../load/benchmark.js'
+import { Group } from '../load/group.mjs'
 import type { Measured } from '../load/loops.mjs'
 import { columns, figure, median } from '../load/table.mjs'
 import type { Handled } from './queue-member.ts'
@@ -21,22 +22,8 @@ const program = fileURLToPath(new URL('./queue-member.js', import.meta.url))
 const all = [0, 1, 2]
 const mebi = 2 ** 20
 
-interface Settings {
-  readonly kinds?: readonly string[]
-  readonly measureMs: number
-  readonly delayed: Delayed
-  readonly hasRedis: boolean
-}
-
 /** The figures of one system, by their names. */
 type Figures = Record<string, number>
-
-interface Row {
-  readonly what: string
-  readonly value: number
-  readonly unit?: string
-  readonly isPrinted?: boolean
-}
 
 let rounds = 0
 

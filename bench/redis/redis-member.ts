@@ -1,19 +1,9 @@
 /** One of three programs with `openStore`. It runs a workload when it is asked to. */
-import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { type MemberStore, openStore } from 'kontiki'
-import { answerParent } from '../load/group.mjs'
+import { answerParent, fromParent } from '../load/group.mjs'
 import { type Calls, fill, type Load, measure } from './workloads.ts'
 
-interface Given {
-  readonly number: number
-  readonly ports: readonly number[]
-  /** The ports at which the members reach each other. */
-  readonly reachedAt: readonly number[]
-  readonly directory: string
-}
-
-const { number, ports, reachedAt, directory } = JSON.parse(process.argv[2] as string) as Given
 let store: MemberStore
 
 const calls: Calls = {
@@ -27,9 +17,7 @@ const calls: Calls = {
 
 answerParent({
   async start(): Promise<void> {
-    const servers = reachedAt.map((port, at) => `s${at}=127.0.0.1:${port}`).join()
-    const [id, listen] = [`s${number}`, `127.0.0.1:${ports[number]}`]
-    store = await openStore({ id, servers, listen, dataDir: join(directory, id), bootstrap: true })
+    store = await openStore(fromParent().place)
     await store.ready()
   },
   follows: (): boolean => store.server.status().role === 'follower',

@@ -1,6 +1,7 @@
 /** The benchmark `redis`: the same calls of a Node program, of Kontiki and of Valkey or Redis. */
 import { fileURLToPath } from 'node:url'
-import { type Delayed, Group } from '../load/group.mjs'
+import type { Row, Settings } from '../load/benchmark.js'
+import { Group } from '../load/group.mjs'
 import type { Measured } from '../load/loops.mjs'
 import { columns, figure, median } from '../load/table.mjs'
 import { findServer, withValkey } from './valkey.ts'
@@ -19,21 +20,6 @@ const levels = [1, 64]
 
 /** The first pass shows new servers. Node still compiles much code in the second. */
 const allPasses = [': new', ': warm-up', '']
-
-interface Settings {
-  readonly kinds?: readonly string[]
-  readonly measureMs: number
-  readonly delayed: Delayed
-  readonly hasRedis: boolean
-}
-
-interface Row {
-  /** The system, a space, and the workload. */
-  readonly what: string
-  readonly value: number
-  readonly unit?: string
-  readonly failed?: number
-}
 
 let rounds = 0
 
@@ -96,16 +82,14 @@ export async function run(settings: Settings): Promise<Row[]> {
 
 /** Returns the length of the log, and the CPU time of the three members together. */
 async function totals(group: Group): Promise<{ entries: number; cpu: number }> {
-  const all = await Promise.all([0, 1, 2].map((one) => group.ask<[number, number]>(one, 'totals')))
+  const all = await group.askAll<[number, number]>('totals')
   const cpu = all.reduce((sum, [, own]) => sum + own, 0)
   return { entries: Math.max(...all.map(([applied]) => applied)), cpu }
 }
 
 /** Returns the means of the three members. */
 async function idle(group: Group, measureMs: number): Promise<Row[]> {
-  const all = await Promise.all(
-    [0, 1, 2].map((one) => group.ask<[number, number]>(one, 'idle', { measureMs })),
-  )
+  const all = await group.askAll<[number, number]>('idle', { measureMs })
   const mean = (at: 0 | 1): number => all.reduce((sum, one) => sum + one[at], 0) / all.length
   return [
     { what: 'store idle: CPU of a member', unit: '%', value: mean(0) },

@@ -18,6 +18,7 @@ import {
   openReplica,
   type StateMachine,
 } from 'kontiki/replica'
+import type { Settings } from '../load/benchmark.js'
 
 export const about = 'openReplica against Replica on its own ports, in memory, with 256 in flight'
 
@@ -111,12 +112,6 @@ async function load(cluster: Cluster, command: Uint8Array, durationMs: number) {
   await loops
   const { user, system } = process.cpuUsage(cpuBefore)
   return { perSecond: (1000 * count) / (performance.now() - start), cpuUs: (user + system) / count }
-}
-
-interface Settings {
-  readonly payloadBytes: number
-  readonly warmUpMs: number
-  readonly measureMs: number
 }
 
 async function measure(open: () => Promise<Cluster>, settings: Settings) {

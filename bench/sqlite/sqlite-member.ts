@@ -2,30 +2,19 @@
 import { createRequire } from 'node:module'
 import { join } from 'node:path'
 import { type DatabaseMember, openDatabase } from '@kontiki/sqlite'
-import { answerParent } from '../load/group.mjs'
+import { answerParent, fromParent } from '../load/group.mjs'
 import { closedLoop } from '../load/loops.mjs'
 import type { Times } from './sqlite.ts'
 import { accountsSchema, nextAccounts } from './transfer.ts'
 
-interface Given {
-  readonly number: number
-  readonly ports: readonly number[]
-  /** The ports at which the members reach each other. */
-  readonly reachedAt: readonly number[]
-  readonly directory: string
-}
-
-const { number, ports, reachedAt, directory } = JSON.parse(process.argv[2] as string) as Given
+const { place, directory } = fromParent()
 const text = 'x'.repeat(200)
 let db: DatabaseMember
 
 answerParent({
   async start(): Promise<void> {
-    const servers = reachedAt.map((port, at) => `s${at}=127.0.0.1:${port}`).join()
-    const [id, listen] = [`s${number}`, `127.0.0.1:${ports[number]}`]
     const migrations = ['CREATE TABLE items (id INTEGER PRIMARY KEY, data TEXT)', accountsSchema]
-    const dataDir = join(directory, id)
-    db = await openDatabase({ id, servers, listen, dataDir, bootstrap: true, migrations })
+    db = await openDatabase({ ...place, migrations })
     await db.ready()
   },
 

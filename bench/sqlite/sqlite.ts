@@ -1,6 +1,7 @@
 /** Benchmark of `openDatabase`: inserts against PostgreSQL, and stale reads against SQLite alone. */
 import { fileURLToPath } from 'node:url'
-import { type Delayed, Group } from '../load/group.mjs'
+import type { Settings } from '../load/benchmark.js'
+import { Group } from '../load/group.mjs'
 import type { Measured } from '../load/loops.mjs'
 import { MissingPeer } from '../peers/line-process.mjs'
 import { measurePostgres, transferWarming, warming } from './postgres.ts'
@@ -15,11 +16,7 @@ export interface Times {
   readonly measureMs: number
 }
 
-export async function run({
-  warmUpMs,
-  measureMs,
-  delayed,
-}: Times & { delayed: Delayed }): Promise<object[]> {
+export async function run({ warmUpMs, measureMs, delayed }: Settings): Promise<object[]> {
   const rows: object[] = []
   const group = await Group.start(program, {}, 3, delayed).catch((error: Error) => {
     if (!error.message.startsWith('no driver')) throw error
@@ -27,7 +24,7 @@ export async function run({
   })
   try {
     for (const load of warming) await group.ask(0, 'insert', load)
-    const leads = await Promise.all([0, 1, 2].map((one) => group.ask<boolean>(one, 'leads')))
+    const leads = await group.askAll<boolean>('leads')
     for (const role of ['follower', 'leader']) {
       const member = leads.indexOf(role === 'leader')
       for (const inFlight of levels) {

@@ -1,5 +1,6 @@
 /** Benchmark of `thread: true`: how a program that blocks affects the other two of its cluster. */
 import { fileURLToPath } from 'node:url'
+import type { Row } from '../load/benchmark.js'
 import { Group } from '../load/group.mjs'
 import type { Puts } from './busy-server.ts'
 
@@ -10,16 +11,6 @@ const blockMs = 2000
 
 export const about = 'puts of two programs, while that of the leader blocks for 2 s at a time'
 
-interface Row {
-  readonly what: string
-  readonly unit: string
-  readonly value: number
-  readonly p50Ms?: number
-  readonly p99Ms?: number
-  readonly p999Ms?: number
-  readonly failed?: number
-}
-
 export async function run({ measureMs }: { readonly measureMs: number }): Promise<Row[]> {
   const durationMs = Math.max(measureMs, 3 * blockMs)
   return [...(await measure(true, durationMs)), ...(await measure(false, durationMs))]
@@ -29,8 +20,8 @@ async function measure(thread: boolean, durationMs: number): Promise<Row[]> {
   const group = await Group.start(program, { thread })
   const all = [0, 1, 2]
   try {
-    await Promise.all(all.map((one) => group.ask(one, 'put', { durationMs: 2000 })))
-    const leads = await Promise.all(all.map((one) => group.ask<boolean>(one, 'leads')))
+    await group.askAll('put', { durationMs: 2000 })
+    const leads = await group.askAll<boolean>('leads')
     const busy = Math.max(0, leads.indexOf(true))
     const putting = async (what: string): Promise<Row> => {
       const others = all.filter((one) => one !== busy)
@@ -49,7 +40,7 @@ async function measure(thread: boolean, durationMs: number): Promise<Row[]> {
   }
 }
 
-function rowOf(what: string, puts: readonly Puts[]): Row {
+function rowOf(what: string, puts: readonly Puts[]): Row & Record<`p${number}Ms`, number> {
   const times = puts.flatMap(({ latenciesMs }) => latenciesMs).sort((a, b) => a - b)
   const at = (share: number): number => times[Math.floor(share * times.length)] ?? Number.NaN
   return {

@@ -1,32 +1,22 @@
 /** One of three programs with `openStore`. It puts at a fixed rate, or blocks its event loop. */
-import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { type MemberStore, openStore } from 'kontiki'
-import { answerParent } from '../load/group.mjs'
+import { answerParent, fromParent } from '../load/group.mjs'
 
 export interface Puts {
   readonly latenciesMs: readonly number[]
   readonly failed: number
 }
 
-interface Given {
-  readonly number: number
-  readonly ports: readonly number[]
-  readonly directory: string
-  readonly thread: boolean
-}
-
 /** A put does not wait for the one before it, so a stall counts for all puts that it delays. */
 const putEveryMs = 10
 
-const { number, ports, directory, thread } = JSON.parse(process.argv[2] as string) as Given
+const { number, place, thread } = fromParent<{ thread: boolean }>()
 let store: MemberStore
 
 answerParent({
   async start(): Promise<void> {
-    const servers = ports.map((port, at) => `s${at}=127.0.0.1:${port}`).join()
-    const id = `s${number}`
-    store = await openStore({ id, servers, dataDir: join(directory, id), bootstrap: true, thread })
+    store = await openStore({ ...place, thread })
     await store.ready()
   },
 

@@ -39,7 +39,7 @@ export class Cluster {
     const cluster = new Cluster(content, size, await Group.start(program, { content, size }))
     try {
       await cluster.#settled()
-      await cluster.#askAll('fill')
+      await cluster.#group.askAll('fill')
       return cluster
     } catch (error) {
       await cluster.stop()
@@ -52,7 +52,7 @@ export class Cluster {
   }
 
   async measure(kind: Kind): Promise<Result> {
-    await this.#askAll('collectGarbage')
+    await this.#group.askAll('collectGarbage')
     // The collection can cause an election.
     await delay(aftermathMs)
     const [leader, follower] = await this.#settled()
@@ -68,7 +68,7 @@ export class Cluster {
   }
 
   async #measure({ run, bytesEach, terms = 0 }: Kind, trial: Trial): Promise<Result> {
-    await this.#askAll('startMeter')
+    await this.#group.askAll('startMeter')
     const began = performance.now()
     const timed = run(trial).then(async (length) => {
       if (bytesEach !== undefined && !(Number(length) >= bytesEach * trial.size)) {
@@ -80,7 +80,7 @@ export class Cluster {
     const reading = this.content === 'machine' ? Number.NaN : longestRead(trial.client, timed)
     const [timeMs, otherCallMs] = await Promise.all([timed, reading])
     await delay(aftermathMs)
-    const usages = await this.#askAll<Usage>('stopMeter')
+    const usages = await this.#group.askAll<Usage>('stopMeter')
     const most = (name: keyof Usage): number => Math.max(...usages.map((one) => one[name] ?? NaN))
     const [{ term }] = await this.#settled()
     return {
@@ -95,14 +95,10 @@ export class Cluster {
     }
   }
 
-  #askAll<Answer>(ask: string): Promise<Answer[]> {
-    return Promise.all([0, 1, 2].map((number) => this.#group.ask<Answer>(number, ask)))
-  }
-
   /** Waits until all servers have applied the leader's log. Returns the leader and a follower. */
   #settled(): Promise<[ServerState, ServerState]> {
     const look = async (): Promise<[ServerState, ServerState] | null> => {
-      const states = await this.#askAll<ServerState>('state')
+      const states = await this.#group.askAll<ServerState>('state')
       const leader = states.find(({ role }) => role === 'leader')
       const follower = states.find(({ role }) => role === 'follower')
       if (leader === undefined || follower === undefined || leader.commitIndex === 0) return null

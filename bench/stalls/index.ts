@@ -1,4 +1,6 @@
 /** Benchmark of large requests: whether they pause the servers, and how their costs grow. */
+
+import type { Row } from '../load/benchmark.js'
 import { columns, figure } from '../load/table.mjs'
 import { Cluster, type Result } from './cluster.ts'
 import { type Kind, kinds } from './kinds.ts'
@@ -11,14 +13,6 @@ export const about = `large requests to three servers, with ${keys / 10} and wit
 export const roundsMax = 1
 
 export const kindNames: readonly string[] = Object.keys(kinds)
-
-/** A result for `--json` and `--compare`. The common table leaves it out. */
-interface Row {
-  readonly what: string
-  readonly unit: string
-  readonly value: number
-  readonly isPrinted: true
-}
 
 /** The results by the names of their kinds. A request that has failed has none. */
 type Results = ReadonlyMap<string, Result>

@@ -1,5 +1,4 @@
 /** One of three servers with default settings: a store with etcd's API, or a defined machine. */
-import { join } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
@@ -7,7 +6,7 @@ import { serveEtcd } from '@kontiki/server/internal/etcd'
 import { defineMachine, openServer, type ServerStatus } from 'kontiki'
 import type { StoreCommand } from 'kontiki/internal/store'
 import { openStoreMember, putOf } from 'kontiki/internal/store-api'
-import { answerParent } from '../load/group.mjs'
+import { answerParent, fromParent } from '../load/group.mjs'
 import { startMeter, type Usage } from './meter.ts'
 
 /** What the servers contain before a measurement. */
@@ -19,24 +18,13 @@ export interface ServerState
   readonly etcdPort: number
 }
 
-interface Given {
-  readonly number: number
-  readonly ports: readonly number[]
-  readonly directory: string
-  readonly content: Content
-  readonly size: number
-}
-
 interface Opened {
   readonly server: { readonly address: string; status(): ServerStatus }
   readonly etcdPort: number
   fill(): Promise<void>
 }
 
-const { number, ports, directory, content, size }: Given = JSON.parse(process.argv[2] ?? '')
-const id = `s${number}`
-const servers = Object.fromEntries(ports.map((port, at) => [`s${at}`, `127.0.0.1:${port}`]))
-const place = { id, servers, dataDir: join(directory, id), bootstrap: true }
+const { number, place, content, size } = fromParent<{ content: Content; size: number }>()
 
 /** Returns ten digits. Consecutive numbers have a scattered order. */
 function scattered(at: number): string {
@@ -108,7 +96,7 @@ answerParent({
   },
   state(): ServerState {
     const { server, etcdPort } = opened
-    const { role, term, commitIndex, lastApplied } = server.status()
+    const { id, role, term, commitIndex, lastApplied } = server.status()
     return { id, role, term, commitIndex, lastApplied, address: server.address, etcdPort }
   },
   fill: (): Promise<void> => opened.fill(),

@@ -1,0 +1,29 @@
+/** What run.mjs and a benchmark pass to each other. */
+import type { Delayed } from './group.mjs'
+
+/** The options of the command line. */
+export interface Settings {
+  readonly kinds?: readonly string[]
+  readonly systems: readonly string[]
+  readonly hasRedis: boolean
+  readonly hasTls: boolean
+  readonly node?: string
+  readonly payloadBytes: number
+  readonly sizesGiB: readonly number[]
+  readonly valueBytes: readonly number[]
+  readonly warmUpMs: number
+  readonly measureMs: number
+  readonly delayMs: number
+  readonly delayed: Delayed
+}
+
+/** One result. */
+export interface Row {
+  /** In a comparison: the system, a space, and the figure. */
+  readonly what: string
+  readonly value: number
+  readonly unit?: string
+  readonly failed?: number
+  /** Whether the benchmark prints the result itself, so that the common table leaves it out. */
+  readonly isPrinted?: boolean
+}
