@@ -4,6 +4,7 @@
  * that has revoked its permission. docs/decisions/0019-access-is-checked-by-the-store.md has more.
  */
 import { bytesEqual, compareBytes, concatBytes, utf8Length } from '../base/bytes.ts'
+import { partitionPoint } from '../base/partition-point.ts'
 import { finish, Pace, type Steps, workOfBytes } from '../base/steps.ts'
 import type { KeyRange, StoreCommand, StoreErrorCode, StoreQuery } from './requests.ts'
 
@@ -402,12 +403,7 @@ export class KeySet {
 
   /** Returns the last interval that does not begin after a key. */
   #intervalAtOrBefore(key: Uint8Array): Interval | undefined {
-    let [low, high] = [0, this.#intervals.length]
-    while (low < high) {
-      const middle = (low + high) >>> 1
-      if (compareBytes((this.#intervals[middle] as Interval).first, key) <= 0) low = middle + 1
-      else high = middle
-    }
+    const low = partitionPoint(this.#intervals, ({ first }) => compareBytes(first, key) <= 0)
     return this.#intervals[low - 1]
   }
 }

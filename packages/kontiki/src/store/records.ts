@@ -12,6 +12,7 @@
  * is added. So the memory is at most a third larger than the records that are needed.
  */
 import { copyBytes, noBytes } from '../base/bytes.ts'
+import { partitionPoint } from '../base/partition-point.ts'
 import { type Pace, type Steps, workOfBytes } from '../base/steps.ts'
 import { LocalFailure } from '../state-machine/index.ts'
 import type { KeyIndex } from './key-index.ts'
@@ -355,13 +356,7 @@ export class Records {
    * not before the last compaction.
    */
   locate(revision: number): Address {
-    let low = 0
-    let high = this.#orderedBlocks.length
-    while (low < high) {
-      const middle = (low + high) >>> 1
-      if ((this.#orderedBlocks[middle] as Block).lastRevision < revision) low = middle + 1
-      else high = middle
-    }
+    const low = partitionPoint(this.#orderedBlocks, ({ lastRevision }) => lastRevision < revision)
     const block = this.#orderedBlocks[low]
     if (block === undefined) return 0
     let place = 0

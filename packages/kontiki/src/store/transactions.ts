@@ -1,5 +1,6 @@
 /** Checks the limits of a transaction and decides its conditions, before anything is changed. */
 import { compareBytes } from '../base/bytes.ts'
+import { partitionPoint } from '../base/partition-point.ts'
 import { type Pace, type Steps, sorted } from '../base/steps.ts'
 import { conditionHolds, keyLimitOf, tryEvaluate, type View } from './ranges.ts'
 import {
@@ -135,11 +136,6 @@ function* repeatsKey(actions: readonly Action[], isLax: boolean, pace: Pace): St
 
 function containsAny(keys: KeyRange, ascending: readonly Uint8Array[]): boolean {
   const first = keys.kind === 'key' ? keys.key : keys.first
-  let [low, high] = [0, ascending.length]
-  while (low < high) {
-    const middle = (low + high) >>> 1
-    if (compareBytes(ascending[middle] as Uint8Array, first) < 0) low = middle + 1
-    else high = middle
-  }
+  const low = partitionPoint(ascending, (key) => compareBytes(key, first) < 0)
   return low < ascending.length && contains(keys, ascending[low] as Uint8Array)
 }

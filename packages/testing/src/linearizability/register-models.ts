@@ -3,6 +3,7 @@
  * use many registers; each one is a partition with its key as name.
  */
 import { unreachable } from 'kontiki/internal/base/assert.js'
+import { partitionPoint } from 'kontiki/internal/base/partition-point.js'
 import type { RecordedOperation } from './history.ts'
 import type { Model } from './model.ts'
 
@@ -198,15 +199,15 @@ function narrowKeyValue(
   model: Model<string, KeyValueInput, KeyValueOutput>,
   operations: readonly RecordedOperation<KeyValueInput, KeyValueOutput>[],
 ): Model<string, KeyValueInput, KeyValueOutput> {
-  const texts = new ReadTexts(operations)
+  const canonical = canonicalTexts(operations)
   const unseen = unseenValues(operations)
   return {
     ...model,
-    init: () => texts.canonical(model.init()),
+    init: () => canonical(model.init()),
     step: (state, input, output) => {
       if (output === undefined && input.kind !== 'get' && unseen.has(input.value)) return state
       const next = model.step(state, input, output)
-      return next === undefined ? undefined : texts.canonical(next)
+      return next === undefined ? undefined : canonical(next)
     },
   }
 }
@@ -231,38 +232,20 @@ function unseenValues(
 }
 
 /**
- * All texts that clients read. If none of them starts with a given text, that text will never be
- * read, with or without further appends. All such texts are equivalent.
+ * Returns a function that replaces a text by a shared placeholder, unless a read value starts with
+ * it. Such texts are equivalent: they will never be read, with or without further appends.
  */
-class ReadTexts {
-  /** The values read, sorted by code unit, so that those with a common prefix are adjacent. */
-  readonly #sortedTexts: readonly string[]
-  readonly #neverReadText: string
-
-  constructor(operations: readonly RecordedOperation<KeyValueInput, KeyValueOutput>[]) {
-    const texts = new Set<string>()
-    for (const { output } of operations) if (output?.kind === 'value') texts.add(output.value)
-    this.#sortedTexts = [...texts].sort()
-    let unreadable = '?'
-    while (this.#isPrefixOfRead(unreadable)) unreadable += '?'
-    this.#neverReadText = unreadable
-  }
-
-  /** Returns the text if a read value starts with it, and otherwise a shared placeholder. */
-  canonical(text: string): string {
-    return this.#isPrefixOfRead(text) ? text : this.#neverReadText
-  }
-
-  #isPrefixOfRead(text: string): boolean {
-    let low = 0
-    let high = this.#sortedTexts.length
-    while (low < high) {
-      const middle = (low + high) >> 1
-      if ((this.#sortedTexts[middle] as string) < text) low = middle + 1
-      else high = middle
-    }
-    return this.#sortedTexts[low]?.startsWith(text) ?? false
-  }
+function canonicalTexts(
+  operations: readonly RecordedOperation<KeyValueInput, KeyValueOutput>[],
+): (text: string) => string {
+  const values = operations.flatMap(({ output }) => (output?.kind === 'value' ? output.value : []))
+  // Sorted by code unit, so that those with a common prefix are adjacent.
+  const sorted = [...new Set(values)].sort()
+  const isPrefixOfRead = (text: string): boolean =>
+    sorted[partitionPoint(sorted, (value) => value < text)]?.startsWith(text) ?? false
+  let neverRead = '?'
+  while (isPrefixOfRead(neverRead)) neverRead += '?'
+  return (text) => (isPrefixOfRead(text) ? text : neverRead)
 }
 
 /** Stands for every value that no client read or expected. NaN equals no real value. */

@@ -4,6 +4,8 @@
  * so the search can remove an operation in O(1) when it adds it to the linearization, and restore
  * it when it backtracks.
  */
+
+import { partitionPoint } from 'kontiki/internal/base/partition-point.js'
 import type { RecordedOperation } from './history.ts'
 import type { Model } from './model.ts'
 
@@ -56,15 +58,7 @@ export class SortedOperations<Input, Output> {
    * Returns how many unanswered operations can no longer take effect after a call at `position`.
    */
   expiredBefore(position: number): number {
-    const { deadlines } = this
-    let low = 0
-    let high = deadlines.length
-    while (low < high) {
-      const middle = (low + high) >> 1
-      if ((deadlines[middle] as number) < position) low = middle + 1
-      else high = middle
-    }
-    return low
+    return partitionPoint(this.deadlines, (deadline) => deadline < position)
   }
 }
 
