@@ -109,7 +109,8 @@ function stepAppend(
 ): CommandLog | undefined {
   if (output !== undefined && output.kind !== 'index') return undefined
   if (places !== null) {
-    if (output === undefined && places.canIgnore(command)) return log
+    // With dense indexes, even a command that no client read may be needed to fill a gap.
+    if (output === undefined && indexes === 'growing' && places.isUnseen(command)) return log
     if (!places.allows(command, log.length + 1)) return undefined
   }
   const index = output?.index ?? log.lastIndex + 1
@@ -241,7 +242,6 @@ class CommandPositions {
   readonly #commandAt = new Map<number, string>()
   /** Commands of unanswered appends that are in no read. */
   readonly #unseenCommands: Set<string>
-  readonly #canIgnoreUnseen: boolean
 
   /** Throws {@link HistoryError} `COMMAND_NOT_UNIQUE` if two appends have the same command. */
   constructor(
@@ -264,18 +264,11 @@ class CommandPositions {
     }
     // A digest does not reveal its commands, so it may include any unanswered one.
     if (hasDigest) this.#unseenCommands.clear()
-    // With dense indexes, even a command that no client read may be needed to fill a gap.
-    this.#canIgnoreUnseen = indexes === 'growing'
   }
 
   /** Whether this command's append was unanswered, and no read contains the command. */
   isUnseen(command: string): boolean {
     return this.#unseenCommands.has(command)
-  }
-
-  /** Whether the search can ignore this unanswered append without changing the verdict. */
-  canIgnore(command: string): boolean {
-    return this.#canIgnoreUnseen && this.#unseenCommands.has(command)
   }
 
   /**

@@ -194,8 +194,10 @@ class Diagnoser<State, Input, Output> {
       : this.#searchSubset(operations, { narrowed: this.#model.narrow?.(seen) })
     if (probe?.search.furthestPosition === position) {
       const states = probe.search.furthestStates()
+      // Prefer the linearization that `check` found with the help of the later answers.
+      const { search } = partition.search.furthestPosition === position ? partition : probe
       return {
-        linearization: this.#linearizationUpTo(partition, position) ?? probe.search.linearization(),
+        linearization: search.linearization(),
         possibleStates: states,
         areAllPossibleStates: isWideEnough && states.length < possibleStatesMax,
       }
@@ -207,18 +209,6 @@ class Diagnoser<State, Input, Output> {
       possibleStates: [],
       areAllPossibleStates: isWideEnough,
     }
-  }
-
-  /**
-   * Returns the linearization that `check` found with the help of the later answers. Returns null
-   * unless its search got stuck at this position.
-   */
-  #linearizationUpTo(
-    partition: PartitionResult<State, Input, Output>,
-    position: number,
-  ): readonly LinearizedOperation<State, Input, Output>[] | null {
-    const { search } = partition
-    return search.furthestPosition === position ? search.linearization() : null
   }
 
   /**
@@ -235,9 +225,12 @@ class Diagnoser<State, Input, Output> {
     while (size >= 1) {
       const kept = answered.filter(({ id }) => !forgotten.has(id))
       for (let start = 0; start < kept.length; start += size) {
-        const chunk = kept.slice(start, start + size)
-        const status = this.#searchWithoutAnswers(operations, forgotten, chunk)
-        if (status === 'illegal') for (const { id } of chunk) forgotten.add(id)
+        const chunk = new Set(kept.slice(start, start + size).map(({ id }) => id))
+        const fewer = operations.map((one) =>
+          forgotten.has(one.id) || chunk.has(one.id) ? { ...one, output: undefined } : one,
+        )
+        const status = this.#searchSubset(fewer, { stepsMax: conflictStepsMax })?.status
+        if (status === 'illegal') for (const id of chunk) forgotten.add(id)
         else if (status !== 'ok' && size === 1) isMinimal = false
       }
       size = size === 1 ? 0 : Math.ceil(size / 2)
@@ -246,21 +239,6 @@ class Diagnoser<State, Input, Output> {
     conflict.push(failure)
     conflict.sort((a, b) => a.callPosition - b.callPosition)
     return { conflict, isConflictMinimal: isMinimal }
-  }
-
-  #searchWithoutAnswers(
-    operations: readonly RecordedOperation<Input, Output>[],
-    forgotten: ReadonlySet<number>,
-    chunk: readonly RecordedOperation<Input, Output>[],
-  ): SearchStatus {
-    const more = new Set(chunk.map(({ id }) => id))
-    const probe = this.#searchSubset(
-      operations.map((one) =>
-        forgotten.has(one.id) || more.has(one.id) ? { ...one, output: undefined } : one,
-      ),
-      { stepsMax: conflictStepsMax },
-    )
-    return probe?.status ?? 'paused'
   }
 
   /**

@@ -47,6 +47,9 @@ export class HistoryError extends Error {
   }
 }
 
+/** The fields of an operation that has not returned. */
+const noReturn = { output: undefined, returnPosition: Number.POSITIVE_INFINITY, returnWhere: '' }
+
 /** Identifies an operation that is being recorded. */
 export type OperationId = number
 
@@ -221,17 +224,7 @@ export function operationsBefore<Input, Output>(
 ): readonly RecordedOperation<Input, Output>[] {
   return operations
     .filter((operation) => operation.callPosition < cut)
-    .map((operation) => (operation.returnPosition < cut ? operation : withoutReturn(operation)))
-}
-
-/** Returns the operation without its return. */
-function withoutReturn<Input, Output>(
-  operation: RecordedOperation<Input, Output>,
-): RecordedOperation<Input, Output> {
-  return {
-    ...operation,
-    output: undefined,
-    returnPosition: Number.POSITIVE_INFINITY,
-    returnWhere: '',
-  }
+    .map((operation) =>
+      operation.returnPosition < cut ? operation : { ...operation, ...noReturn },
+    )
 }

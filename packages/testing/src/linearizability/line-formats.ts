@@ -3,12 +3,7 @@
  * order of the events. The first line may name the model. The fields are in
  * docs/internals/linearizability.md.
  */
-import {
-  type History,
-  HistoryBuilder,
-  type OperationId,
-  type RecordedOperation,
-} from './history.ts'
+import { type History, HistoryBuilder, type OperationId } from './history.ts'
 import type { OperationCodec } from './operation-codecs.ts'
 import type { RegisterValue } from './register-models.ts'
 
@@ -53,7 +48,26 @@ export function parseJsonLines<Input, Output>(
   const recorder = new ProcessRecorder(builder)
   const hasHeader = jsonLinesModel(text) !== null
   for (const line of jsonLinesOf(text).slice(hasHeader ? 1 : 0)) {
-    recordLine(line, codec, builder, recorder)
+    const fields = new Fields(line.text, line.number)
+    const event = fields.text('event')
+    const process = fields.name('process')
+    const time = fields.has('time') ? `, ${fields.number('time')} ms` : ''
+    const where = `line ${line.number}${time}`
+    if (event === 'call') {
+      const input = codec.readCall(fields)
+      fields.assertAllTaken()
+      recorder.call(process, input, line.number, where)
+      continue
+    }
+    if (event !== 'return' && event !== 'fail' && event !== 'unknown') {
+      fields.fail(`event ${quoted(event)} is not call, return, fail or unknown`)
+    }
+    const { id, input } = recorder.end(process, line.number)
+    if (event === 'return') {
+      builder.return(id, codec.readReturn(fields, input), where)
+    } else if (event === 'fail') builder.fail(id)
+    else builder.lose(id)
+    fields.assertAllTaken()
   }
   recorder.assertCalls()
   return builder.build()
@@ -67,34 +81,6 @@ function jsonLinesOf(text: string): readonly Line[] {
 /** Whether the line is the header. Its fields may be in any order, as after `jq -S`. */
 function isHeader(line: Line): boolean {
   return /^\{.*"history"\s*:/.test(line.text) && !/"event"\s*:/.test(line.text)
-}
-
-function recordLine<Input, Output>(
-  line: Line,
-  codec: OperationCodec<Input, Output>,
-  builder: HistoryBuilder<Input, Output>,
-  recorder: ProcessRecorder<Input, Output>,
-): void {
-  const fields = new Fields(line.text, line.number)
-  const event = fields.text('event')
-  const process = fields.name('process')
-  const time = fields.has('time') ? `, ${fields.number('time')} ms` : ''
-  const where = `line ${line.number}${time}`
-  if (event === 'call') {
-    const input = codec.readCall(fields)
-    fields.assertAllTaken()
-    recorder.call(process, input, line.number, where)
-    return
-  }
-  if (event !== 'return' && event !== 'fail' && event !== 'unknown') {
-    fields.fail(`event ${quoted(event)} is not call, return, fail or unknown`)
-  }
-  const { id, input } = recorder.end(process, line.number)
-  if (event === 'return') {
-    builder.return(id, codec.readReturn(fields, input), where)
-  } else if (event === 'fail') builder.fail(id)
-  else builder.lose(id)
-  fields.assertAllTaken()
 }
 
 /**
@@ -112,10 +98,14 @@ export function formatJsonLines<Input, Output>(
   history: History<Input, Output>,
 ): string {
   const lines = [jsonLinesHeader(model)]
-  const names = processNames(history.operations)
+  const freeFrom = new Map<string, number>()
   const events: { position: number; fields: object }[] = []
-  for (const { id, input, output, callPosition, returnPosition } of history.operations) {
-    const process = names.get(id)
+  for (const { process: name, input, output, callPosition, returnPosition } of history.operations) {
+    let process = name
+    for (let lane = 2; (freeFrom.get(process) ?? -1) > callPosition; lane++) {
+      process = `${name}~${lane}`
+    }
+    freeFrom.set(process, returnPosition)
     const call = { event: 'call', process, ...codec.writeCall(input) }
     events.push({ position: callPosition, fields: call })
     if (output === undefined) continue
@@ -134,21 +124,6 @@ export function formatJsonLines<Input, Output>(
  */
 export function jsonLinesHeader(model: string): string {
   return JSON.stringify({ history: formatName, version: formatVersion, model })
-}
-
-function processNames<Input, Output>(
-  operations: readonly RecordedOperation<Input, Output>[],
-): ReadonlyMap<number, string> {
-  const names = new Map<number, string>()
-  const freeFrom = new Map<string, number>()
-  for (const { id, process, callPosition, returnPosition } of operations) {
-    let name = process
-    for (let lane = 2; (freeFrom.get(name) ?? -1) > callPosition; lane++)
-      name = `${process}~${lane}`
-    freeFrom.set(name, returnPosition)
-    names.set(id, name)
-  }
-  return names
 }
 
 /**
