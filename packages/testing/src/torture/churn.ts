@@ -37,7 +37,7 @@ export class Churn {
   readonly #members: string[]
   /** The minimum number of members. */
   readonly #membersMin: number
-  readonly #counts: Record<keyof ChurnCounts, number>
+  readonly counts: Record<keyof ChurnCounts, number>
   /** The first changes of a run: one of each kind, so that even a one-minute run has all kinds. */
   readonly #firstChanges: ChangeKind[] = ['replace', 'add', 'transfer', 'remove']
 
@@ -49,11 +49,7 @@ export class Churn {
     this.#admin = openAdmin({ servers: cluster.addresses })
     this.#members = cluster.occupiedSlots.map((slot) => cluster.idAt(slot) as string)
     this.#membersMin = this.#members.length
-    this.#counts = { add: 0, remove: 0, replace: 0, transfer: 0, attemptsFailed: 0 }
-  }
-
-  get counts(): ChurnCounts {
-    return this.#counts
+    this.counts = { add: 0, remove: 0, replace: 0, transfer: 0, attemptsFailed: 0 }
   }
 
   /** Changes the membership until `over` aborts. Rejects if the last change cannot be completed. */
@@ -72,12 +68,8 @@ export class Churn {
   #pickChange(): ChangeKind {
     const first = this.#firstChanges.shift()
     if (first !== undefined) return first
-    const isMore = this.#members.length > this.#membersMin
-    return this.#random.pick(
-      isMore
-        ? ['replace', 'replace', 'remove', 'transfer']
-        : ['replace', 'replace', 'add', 'transfer'],
-    )
+    const resize = this.#members.length > this.#membersMin ? 'remove' : 'add'
+    return this.#random.pick(['replace', 'replace', resize, 'transfer'])
   }
 
   async #applyChange(kind: ChangeKind, over: AbortSignal): Promise<void> {
@@ -85,7 +77,7 @@ export class Churn {
       case 'transfer':
         return this.#transfer()
       case 'add': {
-        const { id, address } = await this.#startJoiningServer()
+        const { id, address } = await this.#cluster.startJoiningServer()
         await this.#retryUntilDone(`add ${id}`, over, (settings) => {
           return this.#admin.addServer(id, address, settings)
         })
@@ -102,7 +94,7 @@ export class Churn {
       }
       case 'replace': {
         const old = this.#pickMember()
-        const { id, address } = await this.#startJoiningServer()
+        const { id, address } = await this.#cluster.startJoiningServer()
         await this.#retryUntilDone(`replace ${old} by ${id}`, over, (settings) => {
           return this.#admin.replaceServer(old, id, address, settings)
         })
@@ -110,14 +102,14 @@ export class Churn {
         await this.#retire(old)
       }
     }
-    this.#counts[kind] += 1
+    this.counts[kind] += 1
   }
 
   async #transfer(): Promise<void> {
     const to = this.#random.chance(0.5) ? this.#pickMember() : null
     try {
       await this.#admin.transferLeadership(to, { timeoutMs: transferTimeoutMs })
-      this.#counts.transfer += 1
+      this.counts.transfer += 1
       this.#cluster.note(`the leadership was transferred to ${to ?? 'another server'}`)
     } catch (error) {
       this.#recordFailure(`transfer the leadership to ${to ?? 'any server'}`, error)
@@ -147,14 +139,8 @@ export class Churn {
 
   #recordFailure(description: string, error: unknown): void {
     if (!(error instanceof KontikiError) || error instanceof OptionError) throw error
-    this.#counts.attemptsFailed += 1
+    this.counts.attemptsFailed += 1
     this.#cluster.note(`not done: ${description}: ${error.code}: ${error.message}`)
-  }
-
-  async #startJoiningServer(): Promise<{ readonly id: string; readonly address: string }> {
-    const invited = await this.#cluster.startJoiningServer()
-    if (invited === null) throw new Error('no place is free for a server')
-    return invited
   }
 
   async #retire(id: string): Promise<void> {

@@ -37,8 +37,6 @@ export class TortureCluster {
   /** The servers that create the cluster. Any other server joins. */
   readonly #initialMembers: readonly string[]
   #isClosed = false
-  /** Returns the slot of the server that last reported itself as leader. */
-  leader: () => number | null = () => null
 
   private constructor(plan: ClusterPlan, ports: readonly number[]) {
     this.#plan = plan
@@ -64,10 +62,6 @@ export class TortureCluster {
     return this.slots.flatMap(({ proxies }) => [...proxies.values()])
   }
 
-  get size(): number {
-    return this.slots.length
-  }
-
   /** The addresses of all slots, with or without a server. Clients connect to these. */
   get addresses(): readonly string[] {
     return this.slots.map(({ address }) => address)
@@ -75,7 +69,7 @@ export class TortureCluster {
 
   /** The indexes of the slots that have a server. */
   get occupiedSlots(): readonly number[] {
-    return [...this.slots.keys()].filter((slot) => this.#slotAt(slot).occupant !== null)
+    return [...this.slots.keys()].filter((slot) => this.serverAt(slot) !== null)
   }
 
   /** Puts a new server into the slot, and returns its name. Does not start the server. */
@@ -96,10 +90,10 @@ export class TortureCluster {
     await Promise.all(this.occupiedSlots.map((slot) => this.start(slot)))
   }
 
-  /** Starts a server that waits to be added to the cluster. Returns null if no slot is free. */
-  async startJoiningServer(): Promise<{ readonly id: string; readonly address: string } | null> {
+  /** Starts a server that waits to be added to the cluster. */
+  async startJoiningServer(): Promise<{ readonly id: string; readonly address: string }> {
     const slot = this.slots.find(({ occupant }) => occupant === null)
-    if (slot === undefined || this.#isClosed) return null
+    if (slot === undefined || this.#isClosed) throw new Error('no place is free for a server')
     const id = this.#createServerIn(slot)
     await this.start(this.slots.indexOf(slot))
     return { id, address: slot.address }
@@ -109,30 +103,35 @@ export class TortureCluster {
   async retire(id: string): Promise<void> {
     const slot = this.slots.find(({ occupant }) => occupant?.id === id)
     const process = slot?.occupant
-    slot?.leave()
+    slot?.take(null)
     this.note(`${id} was removed, and is stopped`)
     await process?.kill()
   }
 
+  /** Returns the slot of the running server that has reported itself as the latest leader. */
+  leader(): number | null {
+    const terms = this.slots.map(({ occupant }) =>
+      occupant?.isUp && occupant.status?.role === 'leader' ? occupant.status.term : 0,
+    )
+    const latest = Math.max(...terms)
+    return latest === 0 ? null : terms.indexOf(latest)
+  }
+
   idAt(slot: number): string | null {
-    return this.#slotAt(slot).occupant?.id ?? null
+    return this.serverAt(slot)?.id ?? null
   }
 
   isUp(slot: number): boolean {
-    return this.#slotAt(slot).occupant?.isUp ?? false
-  }
-
-  isPaused(slot: number): boolean {
-    return this.#slotAt(slot).occupant?.isPaused ?? false
+    return this.serverAt(slot)?.isUp ?? false
   }
 
   async kill(slot: number): Promise<void> {
-    await this.#slotAt(slot).occupant?.kill()
+    await this.serverAt(slot)?.kill()
   }
 
   /** Starts the server in the slot, unless it already runs or has been removed. */
   async start(slot: number): Promise<void> {
-    const process = this.#slotAt(slot).occupant
+    const process = this.serverAt(slot)
     if (this.#isClosed || process === null || process.isRunning) return
     this.note(`${this.idAt(slot)} starts`)
     await process.start()
@@ -140,22 +139,14 @@ export class TortureCluster {
 
   /** Whether the server is a voter, and the other voters can elect a leader without it. */
   canBeRebuilt(slot: number): boolean {
-    const status = this.#slotAt(slot).occupant?.status
+    const status = this.serverAt(slot)?.status
     return status?.part === 'voter' && status.voters.length >= 3
   }
 
   /** Damages a file of the server in the slot. */
   damage(slot: number): void {
-    const process = this.#slotAt(slot).occupant
+    const process = this.serverAt(slot)
     if (process !== null) this.note(`${process.id}: ${damageSomeFile(process.dataDir)}`)
-  }
-
-  pause(slot: number): void {
-    this.#slotAt(slot).occupant?.pause()
-  }
-
-  resume(slot: number): void {
-    this.#slotAt(slot).occupant?.resume()
   }
 
   /** Closes all connections to and from the server. */
@@ -180,10 +171,10 @@ export class TortureCluster {
     for (const proxy of this.#proxies) proxy.close()
   }
 
-  #slotAt(slot: number): ServerSlot {
+  serverAt(slot: number): TortureServer | null {
     const found = this.slots[slot]
     if (found === undefined) throw new RangeError(`there is no place ${slot}`)
-    return found
+    return found.occupant
   }
 }
 
@@ -220,13 +211,8 @@ class ServerSlot {
     for (const [port, proxy] of this.proxies) await proxy.listen(port)
   }
 
-  take(occupant: TortureServer): void {
+  take(occupant: TortureServer | null): void {
     this.occupant = occupant
-    for (const proxy of this.proxies.values()) proxy.callee = occupant.id
-  }
-
-  leave(): void {
-    this.occupant = null
-    for (const proxy of this.proxies.values()) proxy.callee = ''
+    for (const proxy of this.proxies.values()) proxy.callee = occupant?.id ?? ''
   }
 }

@@ -68,9 +68,9 @@ const faultTypes: Readonly<Record<TortureFaultKind, FaultType>> = {
   /** Pauses servers with SIGSTOP, and resumes them with SIGCONT. */
   pause: {
     draw: oneOrTwoServers,
-    canAffect: (target, slot) => target.isUp(slot) && !target.isPaused(slot),
-    begin: (target, slot) => target.pause(slot),
-    end: (target, slot) => target.resume(slot),
+    canAffect: (target, slot) => target.isUp(slot) && !target.serverAt(slot)?.isPaused,
+    begin: (target, slot) => target.serverAt(slot)?.pause(),
+    end: (target, slot) => target.serverAt(slot)?.resume(),
   },
   /** Flips a bit in a file of a running server, empties the file, or removes it. */
   rot: { ...damageTarget, forMsMax: 0, begin: (target, slot) => target.damage(slot) },

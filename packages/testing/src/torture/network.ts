@@ -3,6 +3,8 @@
  * connections. A server sends requests to another server on connections that it opens itself, and
  * receives requests on connections that the others open.
  */
+
+import { once } from 'node:events'
 import { connect, createServer, type Server, type Socket } from 'node:net'
 import { type ControlFrame, decodeControlFrame } from 'kontiki/internal/transport'
 
@@ -17,8 +19,6 @@ interface LinkState {
   /** Delay of all data, in each direction. */
   readonly delayMs: number
 }
-
-const healthyLink: LinkState = { blocksInbound: false, blocksOutbound: false, delayMs: 0 }
 
 /** Returns the faults of a link, or null if it has none. */
 export type LinkFault = (caller: Caller, callee: string) => Partial<LinkState> | null
@@ -43,17 +43,12 @@ export class Network {
   }
 
   stateOf(caller: Caller, callee: string): LinkState {
-    let state = healthyLink
-    for (const linkFault of this.#faults) {
-      const found = linkFault(caller, callee)
-      if (found === null) continue
-      state = {
-        blocksInbound: state.blocksInbound || found.blocksInbound === true,
-        blocksOutbound: state.blocksOutbound || found.blocksOutbound === true,
-        delayMs: Math.max(state.delayMs, found.delayMs ?? 0),
-      }
+    const faults = [...this.#faults].flatMap((linkFault) => linkFault(caller, callee) ?? [])
+    return {
+      blocksInbound: faults.some(({ blocksInbound }) => blocksInbound),
+      blocksOutbound: faults.some(({ blocksOutbound }) => blocksOutbound),
+      delayMs: Math.max(0, ...faults.map(({ delayMs = 0 }) => delayMs)),
     }
-    return state
   }
 }
 
@@ -99,50 +94,10 @@ export function delayAllLinks(delayMs: number): LinkFault {
 /** Maximum number of bytes buffered in one direction. Beyond it, the source socket is paused. */
 const heldBytesMax = 1024 * 1024
 
-class Link {
-  readonly #caller: Socket
-  readonly #callee: Socket
-  readonly #inward: OneWayPipe
-  readonly #outward: OneWayPipe
-
-  /**
-   * `stateNow` returns the state of this link. `ended` is called once, when both ends are closed.
-   */
-  constructor(caller: Socket, callee: Socket, stateNow: () => LinkState, ended: () => void) {
-    this.#caller = caller
-    this.#callee = callee
-    this.#inward = new OneWayPipe(caller, callee, () => {
-      const { blocksInbound, delayMs } = stateNow()
-      return { isCut: blocksInbound, delayMs }
-    })
-    this.#outward = new OneWayPipe(callee, caller, () => {
-      const { blocksOutbound, delayMs } = stateNow()
-      return { isCut: blocksOutbound, delayMs }
-    })
-    let open = 2
-    for (const end of [caller, callee]) {
-      end.once('close', () => {
-        open -= 1
-        if (open === 0) ended()
-      })
-    }
-  }
-
-  get heldBytes(): number {
-    return this.#inward.heldBytes + this.#outward.heldBytes
-  }
-
-  /** Forwards buffered data that the network's faults no longer block. */
-  flush(): void {
-    this.#inward.flush()
-    this.#outward.flush()
-  }
-
-  /** Resets the connection at both ends. Data on its way is lost. */
-  reset(): void {
-    this.#caller.resetAndDestroy()
-    this.#callee.resetAndDestroy()
-  }
+interface Link {
+  readonly first: FirstFrame
+  readonly sockets: readonly Socket[]
+  readonly pipes: readonly OneWayPipe[]
 }
 
 interface DirectionState {
@@ -157,7 +112,6 @@ class OneWayPipe {
   #heldChunks: { readonly bytes: Uint8Array; readonly dueMs: number }[] = []
   #heldBytes = 0
   #sourceHasEnded = false
-  #isOver = false
   #timer: NodeJS.Timeout | null = null
 
   constructor(source: Socket, sink: Socket, stateNow: () => DirectionState) {
@@ -204,13 +158,7 @@ class OneWayPipe {
     this.#heldChunks.splice(0, count)
     const next = this.#heldChunks[0]
     if (next !== undefined) this.#timer = setTimeout(() => this.flush(), next.dueMs - now)
-    else if (this.#sourceHasEnded) this.#end()
-  }
-
-  #end(): void {
-    if (this.#isOver) return
-    this.#isOver = true
-    this.#sink.destroySoon()
+    else if (this.#sourceHasEnded && !this.#sink.writableEnded) this.#sink.destroySoon()
   }
 
   /** Applies backpressure: pauses the source while too many bytes are buffered. */
@@ -230,7 +178,7 @@ export class LinkProxy {
   callee: string
   readonly #targetPort: number
   readonly #network: Network
-  readonly #links = new Map<Link, FirstFrame>()
+  readonly #links = new Set<Link>()
   readonly #server: Server
 
   /**
@@ -244,28 +192,27 @@ export class LinkProxy {
   }
 
   /** Resolves when the proxy listens on this port of 127.0.0.1. */
-  listen(port: number): Promise<void> {
-    return new Promise((resolve, reject) => {
-      this.#server.once('error', reject)
-      this.#server.listen(port, '127.0.0.1', () => resolve())
-    })
+  async listen(port: number): Promise<void> {
+    await once(this.#server.listen(port, '127.0.0.1'), 'listening')
   }
 
   /** Forwards buffered data that the network's faults no longer block. */
   flush(): void {
-    for (const link of this.#links.keys()) link.flush()
+    for (const { pipes } of this.#links) for (const pipe of pipes) pipe.flush()
   }
 
   /** Number of bytes held in both directions. */
   get heldBytes(): number {
     let sum = 0
-    for (const link of this.#links.keys()) sum += link.heldBytes
+    for (const { pipes } of this.#links) for (const pipe of pipes) sum += pipe.heldBytes
     return sum
   }
 
-  /** Resets the connections of all callers for which `isMeant` returns true. */
+  /** Resets the connections of all callers for which `isMeant` returns true, at both ends. */
   reset(isMeant: (caller: Caller) => boolean): void {
-    for (const [link, { caller }] of this.#links) if (isMeant(caller)) link.reset()
+    for (const { first, sockets } of this.#links) {
+      if (isMeant(first.caller)) for (const socket of sockets) socket.resetAndDestroy()
+    }
   }
 
   close(): void {
@@ -278,14 +225,18 @@ export class LinkProxy {
     // Registered before the link's listener, which needs the caller's name to forward any data.
     socket.on('data', (bytes) => first.add(bytes))
     socket.once('close', () => first.end())
-    const link: Link = new Link(
-      socket,
-      connect(this.#targetPort, '127.0.0.1'),
-      () =>
-        first.isIdentified ? this.#network.stateOf(first.caller, this.callee) : unidentifiedLink,
-      () => this.#links.delete(link),
-    )
-    this.#links.set(link, first)
+    const stateOf = (blocks: 'blocksInbound' | 'blocksOutbound') => (): DirectionState => {
+      const { isIdentified, caller } = first
+      const state = isIdentified ? this.#network.stateOf(caller, this.callee) : unidentifiedLink
+      return { isCut: state[blocks], delayMs: state.delayMs }
+    }
+    const target = connect(this.#targetPort, '127.0.0.1')
+    const inward = new OneWayPipe(socket, target, stateOf('blocksInbound'))
+    const outward = new OneWayPipe(target, socket, stateOf('blocksOutbound'))
+    const link = { first, sockets: [socket, target], pipes: [inward, outward] }
+    this.#links.add(link)
+    const closings = link.sockets.map((end) => new Promise((closed) => end.once('close', closed)))
+    void Promise.all(closings).then(() => this.#links.delete(link))
   }
 }
 

@@ -41,10 +41,8 @@ export class ClusterObservation {
   readonly #leaders = new Set<string>()
   /** The index of each server's last snapshot. A server is added once it has a log entry. */
   readonly #snapshotIndexes = new Map<string, number>()
-  #snapshotsTaken = 0
-  #snapshotsInstalled = 0
+  readonly #seen = { snapshotsTaken: 0, snapshotsInstalled: 0, directoryBytes: 0 }
   #snapshotBytes = 0
-  #directoryBytes = 0
 
   constructor(
     cluster: TortureCluster,
@@ -57,17 +55,11 @@ export class ClusterObservation {
     this.#statusClients = cluster.slots.map(({ ownAddress }) => {
       return openClient({ servers: [ownAddress], timeoutMs: statusTimeoutMs })
     })
-    cluster.leader = () => this.leader()
   }
 
   get sights(): Observations {
-    return {
-      leaders: this.#leaders.size,
-      snapshotsTaken: this.#snapshotsTaken,
-      snapshotsInstalled: this.#snapshotsInstalled,
-      directoryBytes: this.#directoryBytes,
-      directoryBytesMax: this.#directoryBytesMax,
-    }
+    const directoryBytesMax = this.#directoryBytesMax
+    return { leaders: this.#leaders.size, ...this.#seen, directoryBytesMax }
   }
 
   /** Polls the status of all servers until `over` is aborted. The pauses are scaled by `calm`. */
@@ -116,14 +108,14 @@ export class ClusterObservation {
     if (before === undefined) {
       // A new server starts empty, so a snapshot seen with its first entries came from a peer.
       if (lastLogIndex === 0) return
-      if (snapshotIndex > 0) this.#snapshotsInstalled += 1
-    } else if (snapshotIndex > before) this.#snapshotsTaken += 1
+      if (snapshotIndex > 0) this.#seen.snapshotsInstalled += 1
+    } else if (snapshotIndex > before) this.#seen.snapshotsTaken += 1
     this.#snapshotIndexes.set(id, snapshotIndex)
   }
 
   #measureDirectories({ id, dataDir }: { id: string; dataDir: string }): void {
     const bytes = directoryBytes(dataDir)
-    this.#directoryBytes = Math.max(this.#directoryBytes, bytes)
+    this.#seen.directoryBytes = Math.max(this.#seen.directoryBytes, bytes)
     const most = this.#directoryBytesMax
     if (most === null || bytes <= most) return
     this.#reportProblem(`the directory of ${id} has ${bytes} bytes; the limit is ${most}`)
@@ -139,19 +131,6 @@ export class ClusterObservation {
     const { snapshotLogBytes, segmentBytes } = this.#logBounds
     const entries = 2.25 * snapshotLogBytes * diskOverheadFactorMax
     return Math.ceil(4 * (this.#snapshotBytes + snapshotSlackBytes) + entries + 4 * segmentBytes)
-  }
-
-  leader(): number | null {
-    let leader: number | null = null
-    let term = 0
-    for (const [slot, { occupant }] of this.#cluster.slots.entries()) {
-      const status = occupant?.status
-      if (occupant?.isUp !== true || status?.role !== 'leader') continue
-      if (status.term <= term) continue
-      leader = slot
-      term = status.term
-    }
-    return leader
   }
 
   async close(): Promise<void> {

@@ -204,7 +204,7 @@ export class Torture {
       ?.run(over, churnRestMs)
       .catch((error) => this.#failRun(reasonFor(error)))
     try {
-      const plan = plannedFaults(new Random(`${seed}/faults`), cluster.size, faults, calm)
+      const plan = plannedFaults(new Random(`${seed}/faults`), cluster.slots.length, faults, calm)
       const counts = await injectFaults(plan, cluster, this.#recorder, over)
       const workedMs = this.#recorder.nowMs - startedMs
       const { longestGapMs } = this.#recorder
