@@ -9,6 +9,7 @@ import { mkdirSync, mkdtempSync, rmSync, statSync, symlinkSync, writeFileSync } 
 import { connect, createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { freePorts } from '@kontiki/testing/internal/process'
 import { openServer } from 'kontiki'
 import { parseAddress } from 'kontiki/internal/base/server-address.js'
 import { directoryHolder, lockDirectory } from 'kontiki/internal/disk'
@@ -42,12 +43,7 @@ async function open() {
 }
 
 async function openTransport() {
-  const port = await new Promise((resolve) => {
-    const probe = createSocket('udp4').bind(0, host, () => {
-      const { port: free } = probe.address()
-      probe.close(() => resolve(free))
-    })
-  })
+  const [port] = await freePorts(1)
   const id = `${host}:${port}`
   const transport = new UdpTransport(id, [{ id, host, port }])
   await transport.start((source, bytes) => {
