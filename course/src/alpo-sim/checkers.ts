@@ -100,11 +100,7 @@ export class AlpoCheckers {
   /** Whether the lost committed entry was counted in a later term than its own. */
   get hasLostOldEntry(): boolean {
     if (this.#conflictAt !== null) return this.#countedLate.has(this.#conflictAt)
-    return this.#isLostOld()
-  }
-
-  /** Answers this for the first committed entry that the newest leader lacks. */
-  #isLostOld(): boolean {
+    // Otherwise it is the first committed entry that the newest leader lacks.
     const last = this.elections.all.at(-1)
     if (last === undefined) return false
     for (let index = 1; index <= this.ledger.lastIndex; index++) {

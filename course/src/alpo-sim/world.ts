@@ -47,7 +47,6 @@ export class AlpoWorld extends Simulation {
   restarts = 0
   elections = 0
   proposals = 0
-  readonly #places: ReadonlyMap<ServerId, number>
 
   constructor(
     seed: number,
@@ -59,7 +58,6 @@ export class AlpoWorld extends Simulation {
     this.options = draw(this.random.fork('options'))
     const { servers, network } = this.options
     this.serverIds = Array.from({ length: servers }, (_, place) => `s${place + 1}`)
-    this.#places = new Map(this.serverIds.map((id, place) => [id, place]))
     this.trace = new Trace(() => this.now, sink === null ? null : (event) => sink(traceLine(event)))
     this.network = new SimNetwork<Message>(
       servers,
@@ -100,7 +98,7 @@ export class AlpoWorld extends Simulation {
 
   send(from: AlpoMachine, message: Message): void {
     this.checkers.sent(message)
-    const to = this.#places.get(message.to) as number
+    const to = this.serverIds.indexOf(message.to)
     const fate = this.network.send(from.place, to, message)
     const after = fate === 'sent' ? '' : ` [${fate}]`
     this.tell(from.place, new TracedMessage(message, `→${message.to}`, after))

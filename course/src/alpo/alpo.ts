@@ -15,14 +15,7 @@ import {
   type Term,
 } from 'kontiki/internal/raft'
 import { handleRequestVote, handleRequestVoteAnswer, startElection } from './election.ts'
-import {
-  type Answer,
-  checkSenderTerm,
-  handleRejection,
-  isRequest,
-  type Message,
-  type Request,
-} from './message.ts'
+import { checkSenderTerm, handleRejection, isRequest, type Message } from './message.ts'
 import {
   addCommand,
   handleAppendEntry,
@@ -90,42 +83,31 @@ function receive(alpo: AlpoState, message: Message): void {
     'a message reaches the server to which it is addressed',
   )
   assert(alpo.clusterMap.includes(from), 'only servers of the cluster map are heard')
-  if (!isRequest(message)) handleAnswer(alpo, message)
-  else if (checkSenderTerm(alpo, message)) handleRequest(alpo, message)
-}
-
-function handleRequest(alpo: AlpoState, request: Request): void {
-  switch (request.kind) {
+  if (isRequest(message) && !checkSenderTerm(alpo, message)) return
+  switch (message.kind) {
     case 'appendEntry':
-      handleAppendEntry(alpo, request)
+      handleAppendEntry(alpo, message)
       break
     case 'heartbeat':
-      handleHeartbeat(alpo, request)
+      handleHeartbeat(alpo, message)
       break
     case 'requestVote':
-      handleRequestVote(alpo, request)
+      handleRequestVote(alpo, message)
       break
-    default:
-      unreachable(request)
-  }
-}
-
-function handleAnswer(alpo: AlpoState, answer: Answer): void {
-  switch (answer.kind) {
     case 'rejection':
-      handleRejection(alpo, answer)
+      handleRejection(alpo, message)
       break
     case 'appendEntryAnswer':
-      handleAppendEntryAnswer(alpo, answer)
+      handleAppendEntryAnswer(alpo, message)
       break
     case 'heartbeatAnswer':
-      handleHeartbeatAnswer(alpo, answer)
+      handleHeartbeatAnswer(alpo, message)
       break
     case 'requestVoteAnswer':
-      handleRequestVoteAnswer(alpo, answer)
+      handleRequestVoteAnswer(alpo, message)
       break
     default:
-      unreachable(answer)
+      unreachable(message)
   }
 }
 

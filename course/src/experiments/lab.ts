@@ -52,7 +52,6 @@ export class Lab extends Simulation {
   readonly ids: readonly ServerId[]
   readonly servers: readonly LabServer[]
   readonly network: SimNetwork
-  readonly #places: ReadonlyMap<ServerId, number>
   messages = 0
 
   constructor(seed: number | string, options: LabOptions, hooks: LabHooks = {}) {
@@ -61,7 +60,6 @@ export class Lab extends Simulation {
     this.hooks = hooks
     this.random = new Random(seed)
     this.ids = Array.from({ length: options.servers }, (_, place) => `s${place + 1}`)
-    this.#places = new Map(this.ids.map((id, place) => [id, place]))
     this.network = new SimNetwork(
       options.servers,
       { ...faultless, ...options.network },
@@ -91,8 +89,8 @@ export class Lab extends Simulation {
   }
 
   send(from: LabServer, message: Message): void {
-    const to = this.#places.get(message.to)
-    assert(to !== undefined, 'messages go to servers of the lab')
+    const to = this.ids.indexOf(message.to)
+    assert(to >= 0, 'messages go to servers of the lab')
     this.messages += 1
     this.network.send(from.place, to, message)
   }
