@@ -267,8 +267,8 @@ export class Stage {
   // Clients and the log file.
 
   /** Sends a command as raftclient does: one datagram without an answer. */
-  async client(command: string, to: string = this.server.id): Promise<void> {
-    await sendCommand(command, to)
+  async client(command: string): Promise<void> {
+    await sendCommand(command, this.server.id)
   }
 
   /** Returns whether a line with this command appears in the log file in time. */
@@ -314,11 +314,7 @@ export class TestedServer extends Program {
    * Returns the complete lines of the log file, under the handout's name or that of earlier years.
    */
   logLines(): string[] {
-    const text = this.logText()
-    return text
-      .slice(0, text.lastIndexOf('\n') + 1)
-      .split('\n')
-      .slice(0, -1)
+    return this.logText().split('\n').slice(0, -1)
   }
 
   /**
@@ -359,7 +355,6 @@ export class FakePeer {
   /** All received messages that have not been taken. */
   readonly messages: Message[] = []
   readonly commands: string[] = []
-  #listeners: (() => void)[] = []
   /** The error of the first invalid datagram. */
   fault: Blame | null = null
 
@@ -404,22 +399,14 @@ export class FakePeer {
     })
   }
 
-  #await<T>(timeoutMs: number, look: () => T | null): Promise<T | null> {
-    const found = look()
-    if (found !== null) return Promise.resolve(found)
-    return new Promise((done) => {
-      const end = (value: T | null): void => {
-        clearTimeout(timer)
-        this.#listeners = this.#listeners.filter((one) => one !== listener)
-        done(value)
-      }
-      const listener = (): void => {
-        const now = look()
-        if (now !== null) end(now)
-      }
-      const timer = setTimeout(() => end(null), timeoutMs)
-      this.#listeners.push(listener)
-    })
+  /** Calls `look` now and after each datagram, until it returns a value or the time is over. */
+  async #await<T>(timeoutMs: number, look: () => T | null): Promise<T | null> {
+    const signal = AbortSignal.timeout(Math.ceil(timeoutMs))
+    for (;;) {
+      const found = look()
+      if (found !== null || signal.aborted) return found
+      await once(this.#socket, 'message', { signal }).catch(() => {})
+    }
   }
 
   // Sending.
@@ -496,7 +483,6 @@ export class FakePeer {
     if (decoded.kind === 'message') this.messages.push(decoded.message)
     else if (decoded.kind === 'command') this.commands.push(utf8Decode(decoded.command) ?? '')
     else this.fault ??= new Blame('C6', `sends an invalid datagram (${decoded.reason})`)
-    for (const listener of [...this.#listeners]) listener()
   }
 }
 

@@ -209,11 +209,9 @@ export async function prepareFolder(folder: string, servers: number): Promise<Se
 
 /** Servers in one folder, with their data, their log files, and the list of them. */
 export class ServerCluster {
-  readonly folder: string
   readonly servers: readonly ClusterServer[]
 
   constructor(folder: string, addresses: readonly ServerAddress[], events: ClusterEvents) {
-    this.folder = folder
     this.servers = addresses.map((address, i) => new ClusterServer(folder, address, i + 1, events))
   }
 

@@ -11,6 +11,7 @@ import {
   type ServerAddress,
   ServerListError,
 } from 'kontiki/internal/base/server-address.js'
+import { datagramBytesLeast, datagramBytesMost, defaultDatagramBytesMax } from '../server/index.ts'
 
 /** The program was called with wrong arguments. */
 export class UsageError extends Error {
@@ -73,15 +74,21 @@ function parserOf(option: string): (text: string) => number | null {
 }
 
 /** Parses the value of `--option`. Throws {@link UsageError}. */
-export function wholeNumber(
-  option: string,
-  text: string | undefined,
+export function wholeNumber<Name extends string>(
+  values: { readonly [Option in NoInfer<Name>]?: string | undefined },
+  option: Name,
   byDefault: number,
-  least: number,
-  most: number,
+  [least, most]: readonly [number, number],
 ): number {
+  const text = values[option]
   if (text === undefined) return byDefault
   const value = parserOf(option)(text) ?? Number.NaN
   if (Number.isInteger(value) && value >= least && value <= most) return value
   throw new UsageError(`--${option} must be a whole number from ${least} to ${most}; it is ${text}`)
+}
+
+/** Parses `--datagram-bytes`, which servers and clients share. */
+export function datagramBytes(values: { readonly 'datagram-bytes'?: string | undefined }): number {
+  const range = [datagramBytesLeast, datagramBytesMost] as const
+  return wholeNumber(values, 'datagram-bytes', defaultDatagramBytesMax, range)
 }

@@ -10,19 +10,17 @@ import { Terminal } from '@kontiki/testing/internal/process'
 import { utf8Encode } from 'kontiki/internal/base/bytes.js'
 import type { ServerAddress } from 'kontiki/internal/base/server-address.js'
 import { commandNameBytesMax, encodeCommand } from 'kontiki/internal/wire'
-import {
-  commandNameProblem,
-  datagramBytesLeast,
-  datagramBytesMost,
-  defaultDatagramBytesMax,
-} from '../server/index.ts'
+import { commandNameProblem } from '../server/index.ts'
 import { defaultUdpOptions } from '../udp/udp-transport.ts'
-import { addressArgument, parseWords, runProgram, UsageError, wholeNumber } from './command-line.ts'
+import {
+  addressArgument,
+  datagramBytes,
+  parseWords,
+  runProgram,
+  UsageError,
+} from './command-line.ts'
 
 const name = 'raftclient'
-
-/** Ends the reading of commands, on the line "exit". */
-class Exit extends Error {}
 
 export async function main(args: readonly string[]): Promise<void> {
   await runProgram(name, usage, async () => {
@@ -60,13 +58,11 @@ async function sendLines({ server, datagramBytesMax }: RaftclientSettings): Prom
   try {
     await terminal.run(async (line) => {
       lines += 1
-      if (line === 'exit') throw new Exit()
+      if (line === 'exit') return terminal.stopReading()
       const problem = commandNameProblem(line, bytesMax)
       if (problem === null) await sender.send(encodeCommand(utf8Encode(line), 0))
       else say(`line ${lines} was not sent: ${problem}`)
     })
-  } catch (error) {
-    if (!(error instanceof Exit)) throw error
   } finally {
     terminal.close()
   }
@@ -105,16 +101,7 @@ export function parseArguments(args: readonly string[]): RaftclientSettings | nu
   const [name, ...rest] = positionals
   if (name === undefined) throw new UsageError('the server is missing')
   if (rest.length > 0) throw new UsageError(`unexpected argument: ${rest[0]}`)
-  return {
-    server: addressArgument(name),
-    datagramBytesMax: wholeNumber(
-      'datagram-bytes',
-      values['datagram-bytes'],
-      defaultDatagramBytesMax,
-      datagramBytesLeast,
-      datagramBytesMost,
-    ),
-  }
+  return { server: addressArgument(name), datagramBytesMax: datagramBytes(values) }
 }
 
 /*

@@ -6,6 +6,7 @@
 import { randomBytes } from 'node:crypto'
 import * as fs from 'node:fs'
 import { existsSync, readdirSync, statSync } from 'node:fs'
+import { promisify } from 'node:util'
 import { crc32 } from 'node:zlib'
 import { reasonFor, systemReason } from '@kontiki/server/internal/cli/errors.js'
 import { Terminal } from '@kontiki/testing/internal/process'
@@ -33,24 +34,30 @@ import {
 } from 'kontiki/internal/storage'
 import { NodeClock } from 'kontiki/internal/transport'
 import {
-  Console,
+  type ConsoleParts,
   type CourseOptions,
   CourseServer,
   consoleCommands,
-  datagramBytesLeast,
-  datagramBytesMost,
   defaultCourseOptions,
+  executeLine,
   fileNameFor,
+  filterWarnings,
   findServer,
   type LineFile,
   LogFile,
   parseServerList,
   raftOptionsFor,
   type ServerLine,
-  WarningFilter,
 } from '../server/index.ts'
 import { UdpTransport } from '../udp/udp-transport.ts'
-import { addressArgument, parseWords, runProgram, UsageError, wholeNumber } from './command-line.ts'
+import {
+  addressArgument,
+  datagramBytes,
+  parseWords,
+  runProgram,
+  UsageError,
+  wholeNumber,
+} from './command-line.ts'
 
 const name = 'raftserver'
 
@@ -120,7 +127,8 @@ class RaftServer {
     // directory: the next start would take the log file and the directory for parts of one run.
     const file = openLogFile(this.#settings)
     const data = await openData(this.#settings, servers, clock, (error) => this.#fail(error))
-    this.#closing.push(() => closeStorage(data))
+    const closeStorage = promisify(data.storage.close.bind(data.storage))
+    this.#closing.push(() => closeStorage().finally(data.release))
     if (this.#isStopping) return
     server = this.#makeServer(servers, transport, clock, data, file)
     server.start()
@@ -163,7 +171,7 @@ class RaftServer {
       failed: (error) => this.#fail(error),
     })
     this.#closing.push(() => new Promise((closed) => logFile.close(closed)))
-    const warnings = new WarningFilter(
+    const warn = filterWarnings(
       () => clock.now(),
       (text) => this.#say(text),
     )
@@ -179,7 +187,7 @@ class RaftServer {
       sendToClient: (client, bytes) => transport.answer(client, bytes),
       logFile,
       say: (text) => this.#say(text),
-      warn: warnings.warn,
+      warn,
       fatal: (error) => this.#fail(error),
     })
     this.#closing.push(() => server.close())
@@ -188,17 +196,17 @@ class RaftServer {
   }
 
   async #takeCommands(server: CourseServer, transport: UdpTransport): Promise<void> {
-    const commands = new Console({
+    const parts: ConsoleParts = {
       server,
       moreCounters: () =>
         Object.entries(transport.counters).map(([counter, value]) => `udp.${counter}: ${value}`),
       write: (text) => this.#terminal.write(text),
       say: (text) => this.#say(text),
       exit: () => void this.#stop(),
-    })
+    }
     try {
       await this.#terminal.run((line) => {
-        if (!this.#isStopping) commands.execute(line)
+        if (!this.#isStopping) executeLine(line, parts)
       })
     } catch (error) {
       // The server continues without input, for example after its terminal was closed.
@@ -261,16 +269,6 @@ function reportOnRequest(server: CourseServer): void {
   process.on('message', (request) => server.observe(request === 'observe' ? report : null))
 }
 
-function closeStorage(data: Data): Promise<void> {
-  return new Promise((closed, failed) => {
-    data.storage.close((error) => {
-      data.release()
-      if (error === null) closed()
-      else failed(error)
-    })
-  })
-}
-
 /* The command line. An error prints one line and the usage. */
 
 export interface RaftserverSettings {
@@ -309,8 +307,7 @@ The server reads commands from standard input: print, log, suspend, resume, coun
  * Two segments of this size are allocated in advance, so it is small for a server of the course.
  */
 const defaultSegmentBytes = 1024 * 1024
-const segmentBytesLeast = 16 * 1024
-const segmentBytesMost = 1024 * 1024 * 1024
+const segmentBytesRange = [16 * 1024, 1024 * 1024 * 1024] as const
 const sectorBytes = 512
 
 /** At most a day: a longer timeout is a mistake. */
@@ -339,29 +336,18 @@ export function parseArguments(args: readonly string[]): RaftserverSettings | nu
   if (values.memory === true && values['data-dir'] !== undefined) {
     throw new UsageError('--memory and --data-dir cannot be used together')
   }
+  const heartbeatMs = defaultCourseOptions.heartbeatIntervalMs
   return {
     identity: addressArgument(name),
     listFile,
     logFile: pathOf(values['log-file']),
     dataDirectory: pathOf(values['data-dir']),
     inMemory: values.memory === true,
-    segmentBytes: segmentBytes(values['segment-bytes']),
+    segmentBytes: segmentBytes(values),
     options: checked(name, {
       ...electionTimeout(values['election-timeout-ms']),
-      heartbeatIntervalMs: wholeNumber(
-        'heartbeat-ms',
-        values['heartbeat-ms'],
-        defaultCourseOptions.heartbeatIntervalMs,
-        1,
-        timeoutMsMost,
-      ),
-      datagramBytesMax: wholeNumber(
-        'datagram-bytes',
-        values['datagram-bytes'],
-        defaultCourseOptions.datagramBytesMax,
-        datagramBytesLeast,
-        datagramBytesMost,
-      ),
+      heartbeatIntervalMs: wholeNumber(values, 'heartbeat-ms', heartbeatMs, [1, timeoutMsMost]),
+      datagramBytesMax: datagramBytes(values),
     }),
   }
 }
@@ -385,14 +371,8 @@ function pathOf(text: string | undefined): string | null {
   return text === undefined ? null : userPath(text)
 }
 
-function segmentBytes(text: string | undefined): number {
-  const bytes = wholeNumber(
-    'segment-bytes',
-    text,
-    defaultSegmentBytes,
-    segmentBytesLeast,
-    segmentBytesMost,
-  )
+function segmentBytes(values: { readonly 'segment-bytes'?: string | undefined }): number {
+  const bytes = wholeNumber(values, 'segment-bytes', defaultSegmentBytes, segmentBytesRange)
   if (bytes % sectorBytes === 0) return bytes
   throw new UsageError(`--segment-bytes must be a multiple of ${sectorBytes}; it is ${bytes}`)
 }

@@ -3,12 +3,12 @@
  * standard output. Messages about a command go to `say`, and not to the standard output.
  */
 
-import type { Leader, Notice, RaftState, ServerId } from 'kontiki/internal/raft'
+import type { Leader, Notice } from 'kontiki/internal/raft'
 import { entryLine } from 'kontiki/internal/state-machine'
 import { clientInvalidReasons, type InvalidReason, invalidReasons } from 'kontiki/internal/wire'
 import type { CourseServer } from './course-server.ts'
 
-interface ConsoleParts {
+export interface ConsoleParts {
   readonly server: CourseServer
   /** Returns further counters, as `name: value` lines. */
   readonly moreCounters: () => readonly string[]
@@ -36,83 +36,42 @@ export const consoleCommands: readonly string[] = help
   .split('\n')
   .map((line) => line.slice(0, line.indexOf(' ')))
 
-export class Console {
-  readonly #parts: ConsoleParts
-
-  constructor(parts: ConsoleParts) {
-    this.#parts = parts
+/** Executes one line of input. An empty line has no effect. */
+export function executeLine(line: string, parts: ConsoleParts): void {
+  const { server, moreCounters, write, say, exit } = parts
+  const actions: Record<string, () => void> = {
+    print: () => writeLines(printLines(server), write),
+    log: () => writeLines(logLines(server), write),
+    suspend: () => say(server.suspend() ? 'suspended' : 'is already suspended'),
+    resume: () => say(server.resume() ? 'resumed' : 'is not suspended'),
+    counters: () => writeLines([...counterLines(server.counters), ...moreCounters(), ''], write),
+    help: () => write(help),
+    exit,
   }
-
-  /** Executes one line of input. An empty line has no effect. */
-  execute(line: string): void {
-    const { server, moreCounters, write, exit } = this.#parts
-    switch (line.trim()) {
-      case '':
-        break
-      case 'print':
-        this.#writeLines(printLines(server))
-        break
-      case 'log':
-        this.#writeLines(logLines(server))
-        break
-      case 'suspend':
-        this.#confirm(server.suspend(), 'suspended', 'is already suspended')
-        break
-      case 'resume':
-        this.#confirm(server.resume(), 'resumed', 'is not suspended')
-        break
-      case 'counters':
-        this.#writeLines([...counterLines(server.counters), ...moreCounters(), ''])
-        break
-      case 'help':
-        write(help)
-        break
-      case 'exit':
-        exit()
-        break
-      default:
-        this.#unknown(line.trim())
-    }
-  }
-
-  #writeLines(lines: Iterable<string>): void {
-    let text = ''
-    let count = 0
-    for (const line of lines) {
-      text += `${line}\n`
-      count += 1
-      if (count % linesAtOnce !== 0) continue
-      this.#parts.write(text)
-      text = ''
-    }
-    if (text !== '') this.#parts.write(text)
-  }
-
-  #confirm(happened: boolean, what: string, otherwise: string): void {
-    this.#parts.say(happened ? what : otherwise)
-  }
-
-  #unknown(command: string): void {
+  const command = line.trim()
+  if (consoleCommands.includes(command)) actions[command]?.()
+  else if (command !== '') {
     const shown = JSON.stringify(command.length > 40 ? `${command.slice(0, 40)}...` : command)
-    this.#parts.say(`unknown command ${shown}; the commands are ${consoleCommands.join(', ')}`)
+    say(`unknown command ${shown}; the commands are ${consoleCommands.join(', ')}`)
   }
+}
+
+function writeLines(lines: Iterable<string>, write: (text: string) => void): void {
+  const batch: string[] = []
+  for (const line of lines) {
+    batch.push(`${line}\n`)
+    if (batch.length === linesAtOnce) write(batch.splice(0).join(''))
+  }
+  if (batch.length > 0) write(batch.join(''))
 }
 
 /* The output of `print` and `log` (C16), and the log lines for changes of role. */
-
-/** The values of a server that are shown. */
-interface ShownServer {
-  readonly id: ServerId
-  readonly state: RaftState
-  readonly isFailed: boolean
-  readonly leaderId: ServerId | null
-}
 
 /**
  * Returns the lines of `print`: the fields in the order that the course requires, and an empty
  * line.
  */
-function printLines(server: ShownServer): readonly string[] {
+function printLines(server: CourseServer): readonly string[] {
   const { id, state, isFailed, leaderId } = server
   const { role } = state
   const leader = role.kind === 'leader' && !isFailed ? role : null
@@ -139,7 +98,7 @@ function perPeer(leader: Leader | null, index: 'nextIndex' | 'matchIndex'): stri
  * Returns each entry as `term,index,command`. The command of a no-op is empty. Entries that may
  * still be replaced, because this server does not know them to be committed, are marked.
  */
-export function* logLines({ state }: Pick<ShownServer, 'state'>): Generator<string> {
+export function* logLines({ state }: Pick<CourseServer, 'state'>): Generator<string> {
   for (let index = 1; index <= state.log.lastIndex; index++) {
     const mark = index > state.commitIndex ? ' (uncommitted)' : ''
     yield `${entryLine(state.log.entryAt(index))}${mark}`

@@ -407,7 +407,7 @@ export function raftOptionsFor(
 
 /*
  * Warnings for the operator, one line each. They are grouped by kind, because only a few of each
- * kind per second are useful. {@link WarningFilter} omits the others.
+ * kind per second are useful. {@link filterWarnings} omits the others.
  */
 
 export type WarningKind =
@@ -440,21 +440,13 @@ interface Window {
 }
 
 /** Passes on only the first few warnings of each kind in each time window. */
-export class WarningFilter {
-  readonly #now: () => Milliseconds
-  readonly #say: (text: string) => void
-  readonly #windows = new Map<WarningKind, Window>()
-
-  constructor(now: () => Milliseconds, say: (text: string) => void) {
-    this.#now = now
-    this.#say = say
-  }
-
-  readonly warn: Warn = (kind, text) => {
+export function filterWarnings(time: () => Milliseconds, say: (text: string) => void): Warn {
+  const windows = new Map<WarningKind, Window>()
+  return (kind, text) => {
     assert(!text.includes('\n'), 'a warning is one line')
-    const now = this.#now()
-    const window = this.#windows.get(kind) ?? { since: now, said: 0, unsaid: 0 }
-    this.#windows.set(kind, window)
+    const now = time()
+    const window = windows.get(kind) ?? { since: now, said: 0, unsaid: 0 }
+    windows.set(kind, window)
     if (now - window.since >= (kind === 'candidacy' ? candidacyWindowMs : windowMs)) {
       window.since = now
       window.said = 0
@@ -464,7 +456,7 @@ export class WarningFilter {
       return
     }
     window.said += 1
-    this.#say(window.unsaid === 0 ? text : `${text} (and ${window.unsaid} similar warnings before)`)
+    say(window.unsaid === 0 ? text : `${text} (and ${window.unsaid} similar warnings before)`)
     window.unsaid = 0
   }
 }

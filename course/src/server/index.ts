@@ -5,13 +5,13 @@ export {
   datagramBytesMost,
   defaultDatagramBytesMax,
 } from './command-router.ts'
-export { Console, consoleCommands } from './console.ts'
+export { type ConsoleParts, consoleCommands, executeLine } from './console.ts'
 export type { CourseOptions } from './course-server.ts'
 export {
   CourseServer,
   defaultCourseOptions,
+  filterWarnings,
   raftOptionsFor,
-  WarningFilter,
 } from './course-server.ts'
 export type { LineFile } from './log-file.ts'
 export { LogFile, LogFileError } from './log-file.ts'

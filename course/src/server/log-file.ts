@@ -33,8 +33,8 @@ export class LogFileError extends LocalFailure {
   override readonly name = 'LogFileError'
   override readonly code: 'DIFFERS' | 'IO'
 
-  constructor(code: 'DIFFERS' | 'IO', message: string, options: ErrorOptions = {}) {
-    super(message, options)
+  constructor(code: 'DIFFERS' | 'IO', message: string) {
+    super(message)
     this.code = code
   }
 }

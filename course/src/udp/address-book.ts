@@ -31,8 +31,8 @@ type Family = 4 | 6 | 'both'
 
 export class AddressBook {
   readonly #directory: Directory
-  readonly #self: PeerAddress
-  readonly #peers: readonly PeerAddress[]
+  readonly self: PeerAddress
+  readonly peers: readonly PeerAddress[]
   readonly #peerById = new Map<string, PeerAddress>()
   /** All addresses of each server, in canonical form and in the order of preference. */
   readonly #addresses = new Map<string, readonly string[]>()
@@ -54,18 +54,10 @@ export class AddressBook {
     const own = all.find((server) => server.id === self)
     assert(own !== undefined, 'a server is one of the servers')
     this.#directory = directory
-    this.#self = own
-    this.#peers = all.filter((server) => server !== own)
-    for (const peer of this.#peers) this.#peerById.set(peer.id, peer)
+    this.self = own
+    this.peers = all.filter((server) => server !== own)
+    for (const peer of this.peers) this.#peerById.set(peer.id, peer)
     assert(this.#peerById.size === servers.length - 1, 'no server is listed twice')
-  }
-
-  get self(): ServerAddress {
-    return this.#self
-  }
-
-  get peers(): readonly PeerAddress[] {
-    return this.#peers
   }
 
   get family(): Family {
@@ -95,8 +87,8 @@ export class AddressBook {
     const bound = [this.#bindAddress, this.secondAddress ?? this.#bindAddress]
     if (!bound.map(plainAddress).every(isLoopback)) return problems
     const isHere = this.#isHere()
-    for (const { id, address } of this.#peers) {
-      if (address !== '' && !isHere(address)) problems.set(id, behindLoopback(this.#self.id, id))
+    for (const { id, address } of this.peers) {
+      if (address !== '' && !isHere(address)) problems.set(id, behindLoopback(this.self.id, id))
     }
     return problems
   }
@@ -109,10 +101,10 @@ export class AddressBook {
    * not be distinguished by their addresses.
    */
   async resolve(wanted: string | null): Promise<void> {
-    const servers = [this.#self, ...this.#peers]
+    const servers = [this.self, ...this.peers]
     const found = await Promise.all([
-      this.#lookUp(this.#self),
-      ...this.#peers.map((peer) => this.#lookUpPeer(peer)),
+      this.#lookUp(this.self),
+      ...this.peers.map((peer) => this.#lookUpPeer(peer)),
     ])
     for (const [i, server] of servers.entries()) {
       this.#addresses.set(server.id, found[i] as readonly string[])
@@ -122,8 +114,8 @@ export class AddressBook {
       if (other !== undefined) throw sameAddress(other, server)
     }
     this.#family = wanted === null ? this.#commonFamily() : familyOf(canonicalAddress(wanted))
-    for (const peer of this.#peers) this.#checkFamily(peer)
-    for (const peer of this.#peers) peer.address = this.#destination(peer)
+    for (const peer of this.peers) this.#checkFamily(peer)
+    for (const peer of this.peers) peer.address = this.#destination(peer)
     this.#settleSources()
     this.#bindAddress = wanted ?? this.#ownAddress(this.#family === 4 ? 4 : 6)
     if (this.#family !== 'both' || this.#bindAddress === '::') return
@@ -149,7 +141,7 @@ export class AddressBook {
 
   /** True if a peer with this port is listed by host name, so that its address may have changed. */
   mayHaveMoved(port: number): boolean {
-    return this.#peers.some((peer) => peer.port === port && !isAddress(peer.host))
+    return this.peers.some((peer) => peer.port === port && !isAddress(peer.host))
   }
 
   /**
@@ -158,7 +150,7 @@ export class AddressBook {
    */
   async resolveAgain(): Promise<number> {
     let failures = 0
-    for (const peer of this.#peers) {
+    for (const peer of this.peers) {
       if (isAddress(peer.host)) continue
       try {
         // getaddrinfo blocks one of the few threads that the disk also needs, so only one call runs
@@ -220,7 +212,7 @@ export class AddressBook {
   #checkFamily(peer: PeerAddress): void {
     const theirs = this.#addressesOf(peer)
     if (theirs.length === 0) return
-    const ours = this.#addressesOf(this.#self)
+    const ours = this.#addressesOf(this.self)
     if (this.#family === 'both') {
       const isFamily = theirs.some(isIPv4) ? isIPv4 : isIPv6
       if (ours.some(isFamily) || (ours.some(isLoopback) && theirs.some(isLoopback))) return
@@ -228,7 +220,7 @@ export class AddressBook {
       return
     }
     const message =
-      `${this.#self.id} and ${peer.id} have no family of addresses in common (IPv4 or IPv6): ` +
+      `${this.self.id} and ${peer.id} have no family of addresses in common (IPv4 or IPv6): ` +
       'a datagram between them would not show whose it is'
     throw new TransportError('NO_COMMON_FAMILY', message)
   }
@@ -245,8 +237,8 @@ export class AddressBook {
   #settleSources(): void {
     this.#serverBySource = new Map()
     // This server's own port is excluded, so that its own datagrams are never attributed to a peer.
-    this.#serverByLoopbackPort = new Map([[this.#self.port, null]])
-    for (const peer of [this.#self, ...this.#peers]) {
+    this.#serverByLoopbackPort = new Map([[this.self.port, null]])
+    for (const peer of [this.self, ...this.peers]) {
       const addresses = this.#addressesOf(peer)
       for (const address of addresses) {
         this.#serverBySource.set(sourceKey(plainAddress(address), peer.port), peer)
@@ -266,7 +258,7 @@ export class AddressBook {
     this.#addresses.set(peer.id, found)
     try {
       this.#checkFamily(peer)
-      const others = [this.#self, ...this.#peers].filter((server) => server.id !== peer.id)
+      const others = [this.self, ...this.peers].filter((server) => server.id !== peer.id)
       const other = others.find((server) => this.#share(peer, server))
       if (other !== undefined) throw sameAddress(other, peer)
     } catch (error) {
@@ -288,15 +280,15 @@ export class AddressBook {
   }
 
   #ownAddress(family: 4 | 6): string {
-    const own = this.#addressesOf(this.#self).filter(inFamily(family))
+    const own = this.#addressesOf(this.self).filter(inFamily(family))
     const isHere = this.#isHere()
     const address = own.find(isHere) ?? own[0]
     // Only servers on loopback can have peers of a family that they lack.
     if (address === undefined) return family === 4 ? '127.0.0.1' : '::1'
-    const { host } = this.#self
+    const { host } = this.self
     // A peer without an address is assumed to be on another machine, because a socket cannot be
     // bound again.
-    const leavesHere = this.#peers.some((peer) => !isHere(this.#destination(peer)))
+    const leavesHere = this.peers.some((peer) => !isHere(this.#destination(peer)))
     if (!leavesHere || !isLoopback(address) || isAddress(host) || host === 'localhost') {
       return address
     }

@@ -6,6 +6,7 @@
  */
 import { createSocket, type RemoteInfo, type Socket } from 'node:dgram'
 import { promises as dns } from 'node:dns'
+import { once } from 'node:events'
 import { isIPv4 } from 'node:net'
 import { networkInterfaces } from 'node:os'
 import { performance } from 'node:perf_hooks'
@@ -199,7 +200,7 @@ export class UdpTransport implements Transport {
     }
   }
 
-  #bind(bindAddress: string): Promise<Socket> {
+  async #bind(bindAddress: string): Promise<Socket> {
     const { family, self } = this.#book
     const socket = createSocket({
       type: family === 4 ? 'udp4' : 'udp6',
@@ -209,17 +210,13 @@ export class UdpTransport implements Transport {
       // event loop.
       lookup: (address, _options, found) => found(null, address, family === 4 ? 4 : 6),
     })
-    return new Promise((resolve, reject) => {
-      socket.once('error', (error) => {
-        socket.close()
-        reject(bindError(error, self.id, self.port, bindAddress))
-      })
-      socket.bind({ address: bindAddress, port: self.port, exclusive: true }, () => {
-        socket.removeAllListeners('error')
-        socket.on('error', (error) => this.#onSocketError(error))
-        resolve(socket)
-      })
+    const listening = once(socket, 'listening')
+    socket.bind({ address: bindAddress, port: self.port, exclusive: true })
+    await listening.catch((error) => {
+      socket.close()
+      throw bindError(error, self.id, self.port, bindAddress)
     })
+    return socket.on('error', (error) => this.#onSocketError(error))
   }
 
   /**

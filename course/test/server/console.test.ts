@@ -1,6 +1,6 @@
 /** The commands on standard input and the exact text of their answers (C16, C17). */
 import { describe, expect, test } from 'vitest'
-import { Console } from '../../src/server/index.ts'
+import { type ConsoleParts, executeLine } from '../../src/server/index.ts'
 import { commandDatagram, type TestServer, World } from './world.ts'
 
 interface Answered {
@@ -13,7 +13,7 @@ function ask(target: TestServer, ...lines: string[]): Answered {
   let written = ''
   const messages: string[] = []
   let exits = 0
-  const console = new Console({
+  const parts: ConsoleParts = {
     server: target.server,
     moreCounters: () => ['udp.sent: 5'],
     write: (text) => {
@@ -23,8 +23,8 @@ function ask(target: TestServer, ...lines: string[]): Answered {
     exit: () => {
       exits += 1
     },
-  })
-  for (const line of lines) console.execute(line)
+  }
+  for (const line of lines) executeLine(line, parts)
   return { written, messages, exits }
 }
 

@@ -1,11 +1,11 @@
 /** How often warnings of one kind are printed. */
 import { expect, test } from 'vitest'
-import { WarningFilter } from '../../src/server/index.ts'
+import { filterWarnings } from '../../src/server/index.ts'
 
 test('three of each kind are printed per second, and then the number of others', () => {
   let now = 0
   const printed: string[] = []
-  const { warn } = new WarningFilter(
+  const warn = filterWarnings(
     () => now,
     (text) => printed.push(text),
   )
@@ -23,7 +23,7 @@ test('three of each kind are printed per second, and then the number of others',
 test('a server that is candidate again and again reports it less and less often', () => {
   let now = 0
   const printed: string[] = []
-  const { warn } = new WarningFilter(
+  const warn = filterWarnings(
     () => now,
     (text) => printed.push(text),
   )

@@ -7,6 +7,7 @@
 import * as readline from 'node:readline'
 import type { Readable, Writable } from 'node:stream'
 import { StringDecoder } from 'node:string_decoder'
+import { setImmediate as nextTurn } from 'node:timers/promises'
 
 interface TerminalOptions {
   readonly input: Readable & { readonly isTTY?: boolean }
@@ -26,6 +27,7 @@ export class Terminal {
   readonly #options: TerminalOptions
   readonly #readline: readline.Interface | null
   #isPrompting = false
+  #isReading = true
 
   constructor(parts: TerminalOptions) {
     this.#options = parts
@@ -62,10 +64,16 @@ export class Terminal {
     for await (const line of lines) {
       this.#isPrompting = false
       await execute(line)
+      if (!this.#isReading) break
       await nextTurn()
       this.#prompt()
     }
     this.#isPrompting = false
+  }
+
+  /** Ends {@link run} after the line that it is executing. */
+  stopReading(): void {
+    this.#isReading = false
   }
 
   /** Writes an answer to standard output. */
@@ -101,10 +109,6 @@ export class Terminal {
   #complete(line: string): [string[], string] {
     return [this.#options.words.filter((word) => word.startsWith(line)), line]
   }
-}
-
-function nextTurn(): Promise<void> {
-  return new Promise((resolve) => setImmediate(resolve))
 }
 
 /*
