@@ -128,6 +128,19 @@ export class ReplicaMember {
     return replica
   }
 
+  /** Checks what a crash at this moment would leave. */
+  async #checkDisk(): Promise<void> {
+    const [world, { disk, id, state }] = [this.#world, this]
+    const journal = new portable.Journal(disk, { id, clusterId: '', incarnation: 0 })
+    const problem = await journal.read().then(() => '', String)
+    const isValid = problem === '' || problem.includes('recoverReplica has not completed')
+    world.require('a storage opens after each write', isValid, `on ${id}, ${problem}`)
+    const covered = journal.state.snapshot?.lastIndex
+    if (state === null || covered === undefined) return
+    const isDurable = covered <= Math.max(state.durableIndex, state.log.baseIndex)
+    world.require('a snapshot is stored after its entries', isDurable, `${id} stores ${covered}`)
+  }
+
   /** A failed call leaves all of a write or nothing, and any of the records of `deleteLog`. */
   #storage(process: ClusterProcess): portable.ReplicaStorage {
     const [world, { disk, id, source }, { random }] = [this.#world, this, this.#world]
@@ -138,11 +151,10 @@ export class ReplicaMember {
       const waitMs = stallMs + random.between(0, world.options.syncMs)
       await new Promise<void>((resolve) => process.after(waitMs, resolve))
       const isTorn = world.strikes(source && !this.api ? 0.08 : 0.004, this, 'failingDisks')
-      for (const step of steps) if (!isTorn || random.chance(0.5)) step()
-      const journal = new portable.Journal(disk, { id, clusterId: '', incarnation: 0 })
-      const problem = await journal.read().then(() => '', String)
-      const isValid = problem === '' || problem.includes('recoverReplica has not completed')
-      world.require('a storage opens after each write', isValid, `on ${id}, ${problem}`)
+      for (const step of steps) {
+        if (!isTorn || random.chance(0.5)) step()
+        if (step === steps[0] || step === steps.at(-1)) await this.#checkDisk()
+      }
       calls -= 1
       if (isTorn) throw new Error('simulated')
     }

@@ -14,6 +14,7 @@ import { ReplicaMember } from './replica-member.ts'
 const rules = {
   'calls of a storage do not overlap': 'promises are kept',
   'a storage opens after each write': 'durable data is kept',
+  'a snapshot is stored after its entries': 'durable data is kept',
   'a member stops only for a fault': 'a server stops only for a reason',
   'no warning reports a bug': 'no server contradicts Raft',
   'a call sees all completed calls': 'linearizability',
