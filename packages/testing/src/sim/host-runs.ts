@@ -122,6 +122,7 @@ export function drawHostOptions(
     raft: {
       ...product.raft,
       ...(random.chance(0.6) ? {} : drawRaftOverrides(random)),
+      ...(kind === 'members' && random.chance(0.4) && { leaseClockDriftMax: 0.05 }),
       // Use small limits: a run has too few entries to reach the default ones.
       ...drawCompactionOptions(random.fork('window')),
       snapshotChunkBytesMax: random.pick<number>(from.chunkBytesMax),

@@ -92,10 +92,7 @@ export class DnsAndAddressFaults implements Workload {
     const ownAddresses = (listed: readonly string[]): string[] => {
       return listed.includes(address) ? [address, localAddress] : [localAddress, address]
     }
-    if (guessesWrong) {
-      for (const other of [server, ...this.#world.running]) other.disturb(10_000)
-      this.#world.marks.hit('instance started with a wrong guess of its address')
-    }
+    if (guessesWrong) this.#world.marks.hit('instance started with a wrong guess of its address')
     const names = this.#namesForNewInstances
     return {
       ...parts,
@@ -133,7 +130,7 @@ export class DnsAndAddressFaults implements Workload {
     for (const server of servers) {
       server.crash('kill')
       // The leader may remove an unreachable member to make room for the new instance.
-      platform.displaced.add(server)
+      this.#world.faults.addOutage(server.name, 'displaced')
     }
     for (const [at, server] of servers.entries()) {
       const address = addresses[at] as string
@@ -141,7 +138,7 @@ export class DnsAndAddressFaults implements Workload {
         platform.add(address)
         this.#world.marks.hit('lost voter blocked an address through a moved member')
       } else {
-        platform.move(server, address)
+        server.address = address
         server.start()
       }
     }

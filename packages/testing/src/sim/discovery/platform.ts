@@ -3,14 +3,22 @@
  * and replaces them, and lists them in its name service. An instance with a new disk usually has
  * another name. A disk is destroyed or damaged only if the cluster can survive that.
  */
+
 import type { Random } from 'kontiki/internal/base/random.js'
 import { channelsOver } from 'kontiki/internal/client'
-import { incarnationOf, isRebuilding, type Milliseconds, serversOf } from 'kontiki/internal/raft'
+import {
+  incarnationOf,
+  isRebuilding,
+  type Milliseconds,
+  majorityOf,
+  serversOf,
+} from 'kontiki/internal/raft'
+import { checking } from '../hosts/checks.ts'
 import { pendingRepairOf } from '../hosts/damage-files.ts'
 import type { Fault } from '../hosts/nemesis.ts'
 import type { WorldServer } from '../hosts/server.ts'
 import type { GivenParts } from '../hosts/sim-host.ts'
-import type { Deployment } from '../hosts/workload.ts'
+import type { Deployment, Script } from '../hosts/workload.ts'
 import type { HostWorld } from '../hosts/world.ts'
 import type { ClusterProcess } from '../time/process.ts'
 import { NameService } from './name-service.ts'
@@ -35,8 +43,6 @@ export class Platform implements Deployment {
   readonly replaceAfterMs: Milliseconds = 3000
   /** For each instance, the addresses that its last DNS look-up returned. */
   readonly listed: Map<WorldServer, readonly string[]> = new Map()
-  /** The instances whose address a new instance has taken. */
-  readonly displaced: Set<WorldServer> = new Set()
   /** The setting `size` of the instances that start from now on. */
   size: number
   /** The largest `size` that an instance has had. */
@@ -121,17 +127,10 @@ export class Platform implements Deployment {
   restart(server: WorldServer): void {
     if (server.isUp || !this.members.includes(server)) return
     if (this.#random.chance(0.5)) {
-      this.move(server, this.newAddress())
+      server.address = this.newAddress()
       this.#world.marks.hit('instance restarted at another address')
     }
     server.start()
-  }
-
-  /** Sets the address of an instance that is down. */
-  move(server: WorldServer, address: string): void {
-    server.address = address
-    // All servers may be out of contact until they have found the new address.
-    for (const other of this.#world.running) other.disturb()
   }
 
   newAddress(): string {
@@ -154,6 +153,28 @@ export class Platform implements Deployment {
     else if (server.isUp) server.close()
   }
 
+  *awaitEnd({ id, running }: WorldServer): Script {
+    yield* this.#world.waitUntil(() =>
+      running?.process.isGone === false ? `${id} does not close` : null,
+    )
+  }
+
+  /** Waits for `ready`. The cluster must then survive the loss of any one voter. */
+  *awaitReady({ id, running }: WorldServer): Script {
+    const world = this.#world
+    let pending: string | null = `${id} is not ready`
+    running?.host.ready(Number.POSITIVE_INFINITY, ({ error }) => {
+      pending = error && `${id} is not ready: ${error.message}`
+    })
+    yield* world.waitUntil(() => pending)
+    if (world.isOver || world.checkers === null) return
+    const { voters } = world.checkers.committedConfiguration()
+    const { length } = world.running.filter((server) => voters.includes(server.id))
+    checking('a ready cluster survives the loss of a voter')
+    if (length > majorityOf(voters.length) || (this.size < 3 && length >= this.size)) return
+    world.fail('seats are kept', `${id} is ready with ${length} of ${voters.length} voters`)
+  }
+
   surge(): void {
     const { running, nemesis } = this.#world
     if (running.length > this.size + 2 || this.spares < this.size) return
@@ -169,7 +190,7 @@ export class Platform implements Deployment {
     this.#world.marks.hit('instance replaced by one with an empty disk')
     this.destroy(server, how)
     const keepsAddress = how === 'kill' && this.#random.chance(0.5)
-    if (keepsAddress) this.displaced.add(server)
+    if (keepsAddress) this.#world.faults.addOutage(server.name, 'displaced')
     this.add(keepsAddress ? server.address : this.newAddress())
   }
 
@@ -183,7 +204,7 @@ export class Platform implements Deployment {
   /** Restarts an emptied instance under its old name, as when its certificate sets the name. */
   emptied(server: WorldServer): void {
     this.#destroyedAt = this.#world.now
-    this.displaced.add(server)
+    this.#world.faults.addOutage(server.name, 'displaced')
     this.#world.marks.hit('instance returned under its name with an empty disk')
     this.restart(server)
   }
@@ -191,14 +212,10 @@ export class Platform implements Deployment {
   /** Whether the damaged instance may still lack data. Forgets the instance once it is intact. */
   #isRepairing(): boolean {
     const server = this.#damageTarget
-    if (server?.isDamaged) {
-      const { state, databaseDamagedUntil } = server
+    if (server !== null && this.#world.faults.mayHaveLostData(server.name)) {
+      const { state, name } = server
       // A member notices a damaged page of its database only when it reads that page.
-      if (
-        databaseDamagedUntil === Infinity ||
-        this.#world.faults.has(server.name, 'damagedDatabase')
-      )
-        return true
+      if (this.#world.faults.has(name, 'damagedDatabase')) return true
       if (state === null || isRebuilding(state) || pendingRepairOf(server) !== null) return true
     }
     this.#damageTarget = null

@@ -5,9 +5,11 @@
  * majority is damaged. Stale directories are tested only then, because the other servers detect
  * them by acknowledgements that a crash would erase from their memory.
  */
+
 import { bytesEqual } from 'kontiki/internal/base/bytes.js'
 import type { Random } from 'kontiki/internal/base/random.js'
 import { isRebuilding, type LogIndex, type RaftState, type Term } from 'kontiki/internal/raft'
+import { checking } from '../hosts/checks.ts'
 import {
   damageFile,
   type FileDamage,
@@ -89,7 +91,6 @@ export class SelfRepair implements Workload {
       this.#world.nemesis.note(fault, server.place, this.#damageFileOf(server, names, how))
     }
     this.#restartsLeft = this.#random.integer(0, 3)
-    server.disturb()
     if (isRestarted) server.start()
   }
 
@@ -104,13 +105,25 @@ export class SelfRepair implements Workload {
     const known = Math.max(earlier, state.rebuildTerm)
     if (known === 0) return
     this.#rebuildTerms.set(incarnation, known)
-    if (state.log.lastTerm < known && !isRebuilding(state)) {
+    if (
+      checking('a server votes only after its rebuild', state.log.lastTerm < known) &&
+      !isRebuilding(state)
+    ) {
       this.#world.fail('durable data is kept', `${server.id} may vote before its log is rebuilt`)
     }
     if (this.#restartsLeft > 0 && isRebuilding(state)) this.#interruptRebuild(server, state)
   }
 
-  warned(_: WorldServer, code: string, text: string): void {
+  started({ name }: WorldServer): void {
+    checking('only damaged files are repaired', !this.#world.faults.mayHaveLostData(name))
+  }
+
+  /** Fails on a repair without injected damage, which would hide a bug of the storage. */
+  warned({ name }: WorldServer, code: string, text: string): void {
+    const { faults } = this.#world
+    const isRepair = code === 'DAMAGE' ? !faults.has(name, 'failingDisks', 0) : code === 'REBUILD'
+    if (isRepair && !faults.mayHaveLostData(name))
+      this.#world.fail('durable data is kept', `${name} needs a repair without damage: ${text}`)
     if (code === 'DAMAGE' && text.endsWith('from memory')) {
       this.#world.marks.hit('damaged file written again from memory')
     }
@@ -119,6 +132,7 @@ export class SelfRepair implements Workload {
   pending(): string | null {
     for (const server of this.#world.deployment.members) {
       if (server.isOutdated) return `${server.id} still runs with a stale data directory`
+      if (!this.#world.faults.mayHaveLostData(server.name)) continue
       const problem = pendingRepairOf(server)
       if (problem !== null) return `${server.id} is not intact: ${problem}`
     }
@@ -248,6 +262,7 @@ export class SelfRepair implements Workload {
         const file = server.disk.files.get(name)
         return file !== undefined && bytesEqual(file.read(), bytes)
       })
+      checking('a damaged majority changes nothing')
       if (!isKept || !waiting.includes('kontiki recover')) {
         world.fail('durable data is kept', `${server.id} is rebuilt, though no majority is intact`)
       }

@@ -106,6 +106,7 @@ export class LastIntactCopies implements Workload {
     yield* this.#makeLeader(source)
     yield* world.waitForRecovery('a restart')
     world.tell(`the ledger of ${source.id} gets a flaw`)
+    source.recordDamage()
     ledger.filesOf(source).silentDamage = 'hidden'
     yield* this.#loseLedgers(ledger, [copy])
     yield* world.waitForRecovery('the loss of a ledger')

@@ -3,11 +3,18 @@
  * After the recovery, some runs check that slowness alone causes no election: either a large write
  * over slow links, or a pause of the leader that is shorter than the election timeout.
  */
+
 import { utf8Encode } from 'kontiki/internal/base/bytes.js'
 import type { Random } from 'kontiki/internal/base/random.js'
 import type { ClientCore } from 'kontiki/internal/client'
 import type { Message, Milliseconds, ServerId, Term } from 'kontiki/internal/raft'
-import { defaultRange, type StoreCommand, type StoreQuery } from 'kontiki/internal/store'
+import {
+  defaultRange,
+  encodeStoreRequest,
+  type StoreCommand,
+  type StoreQuery,
+} from 'kontiki/internal/store'
+import { checking } from '../hosts/checks.ts'
 import type { WorldServer } from '../hosts/server.ts'
 import type { Script, Workload } from '../hosts/workload.ts'
 import type { HostWorld } from '../hosts/world.ts'
@@ -50,14 +57,15 @@ export class SlowLinks implements Workload {
 
   *afterRecovery(): Script {
     if (this.#world.deployment.members.length < 2) return
-    if (this.#random.chance(0.4)) yield* this.#writeLargeValue()
-    else if (this.#random.chance(0.25)) yield* this.#pauseLeader()
+    if (this.#random.chance(0.7)) yield* this.#writeLargeValue()
+    else if (this.#random.chance(0.5)) yield* this.#pauseLeader()
+    yield* this.#suspendLeader()
   }
 
   #drawBandwidth(): Bandwidth {
     return {
       bytesPerMs: this.#random.pick(speedsBytesPerMs),
-      hasSharedQueues: this.#random.chance(0.5),
+      hasSharedQueues: this.#random.chance(0.3),
     }
   }
 
@@ -82,13 +90,12 @@ export class SlowLinks implements Workload {
     yield* world.waitUntil(() =>
       this.#sendCounts.size > 0 ? null : 'a large write does not reach the leader',
     )
-    if (!bandwidth.hasSharedQueues) {
-      // The leader's pings may be lost on a connection that an earlier fault has left half-open.
-      const limitMs = world.connections.hasHalfOpen(leader.name) ? Infinity : slackMs / 2
+    if (checking('a read overtakes a large write', !bandwidth.hasSharedQueues)) {
       const readMs = yield* this.#callAndWait('a read', reader, smallRead)
-      this.#requireWithin('a read beside a large write', readMs, limitMs)
+      this.#requireWithin('a read beside a large write', readMs, slackMs / 2)
     }
     yield* world.waitUntil(() => (written() === null ? 'a large write is not acknowledged' : null))
+    checking('a large write takes only its transmission time')
     this.#requireWithin('a large write', written() ?? 0, 1.5 * hosts.length * copyMs + slackMs)
     // An earlier fault may have restarted the absent server already.
     if (absent?.isUp === false) absent.start()
@@ -120,24 +127,43 @@ export class SlowLinks implements Workload {
     world.marks.hit('leader kept through a pause that closed its connections')
   }
 
+  /** Lets the leader's clock miss a minute. A read by lease must then wait for the followers. */
+  *#suspendLeader(): Script {
+    const { leader, followers } = yield* this.#awaitCommonLeader()
+    if (leader.running === null || leader.state?.configuration.voters.length === 1) return
+    checking('a suspended leader has no lease')
+    leader.running.process.missedMs += 60_000
+    leader.running.host.client.query(
+      encodeStoreRequest(smallRead),
+      { consistency: 'lease' },
+      ({ error }) => {
+        if (error === null && followers.every(({ isPaused }) => isPaused))
+          this.#world.fail(
+            'linearizability',
+            `${leader.id} uses a lease from before its suspension`,
+          )
+      },
+    )
+    yield* this.#pauseServers(followers, 20)
+  }
+
   *#pauseServers(servers: readonly WorldServer[], forMs: Milliseconds): Script {
     const world = this.#world
-    for (const server of servers) {
-      server.disturb(forMs)
-      server.pause()
-    }
+    for (const server of servers) server.pause()
     yield* world.wait(forMs)
     for (const server of servers) server.unpause()
     yield* world.wait(500)
   }
 
-  /** Waits until all members follow one leader. */
+  /** Waits until all members follow one leader, and have noticed their broken connections. */
   *#awaitCommonLeader(): Script<{ leader: WorldServer; followers: WorldServer[]; term: Term }> {
     const world = this.#world
     const { members } = world.deployment
     const follows = ({ state }: WorldServer): boolean =>
       state?.role.kind === 'follower' && state.role.leaderId === world.leader?.id
-    const isSettled = (): boolean => members.filter(follows).length === members.length - 1
+    const isSettled = (): boolean =>
+      !members.some(({ name }) => world.faults.has(name, 'resets')) &&
+      members.filter(follows).length === members.length - 1
     yield* world.waitUntil(() => (isSettled() ? null : 'the members follow no common leader'))
     const leader = world.leader as WorldServer
     return { leader, followers: members.filter(follows), term: leader.state?.currentTerm ?? 0 }
@@ -175,9 +201,10 @@ export class SlowLinks implements Workload {
 
   #requireNoElectionAfter(term: Term, cause: string): void {
     const { deployment } = this.#world
-    if (deployment.members.every(({ state }) => (state?.currentTerm ?? 0) <= term)) return
     // A damaged member raises its term when it begins a rebuild. That is not an election.
     if (deployment.members.some(({ state }) => (state?.rebuildTerm ?? 0) > term)) return
+    checking('slowness causes no election')
+    if (deployment.members.every(({ state }) => (state?.currentTerm ?? 0) <= term)) return
     this.#world.fail('liveness', `${cause} caused an election after term ${term}`)
   }
 }

@@ -89,8 +89,7 @@ export function inspectDisk(disk: SimDisk): Inspection {
 }
 
 /** Describes what a server still has to repair; null if nothing. */
-export function pendingRepairOf({ isDamaged, running, disk }: WorldServer): string | null {
-  if (!isDamaged) return null
+export function pendingRepairOf({ running, disk }: WorldServer): string | null {
   return running?.host.member.status().cluster?.repairs?.pending ?? describeDiskDamage(disk)
 }
 

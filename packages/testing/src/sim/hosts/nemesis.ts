@@ -13,7 +13,7 @@ export interface Fault extends CoreFault {
   readonly everyMsOnHosts?: Readonly<Partial<Record<HostRunKind, Milliseconds>>>
   /**
    * Injects the fault in simulations of whole servers, instead of `strike` or `strikeServer`. The
-   * server is usually running. If the fault can make it unreachable, call `server.disturb`.
+   * server is usually running.
    */
   strikeHost?(nemesis: HostNemesis, server: WorldServer, forMs: Milliseconds): void
 }
@@ -45,10 +45,7 @@ export class HostNemesis extends Nemesis<WorldServer> {
     const server = this.victim()
     if (strikeHost !== undefined) strikeHost(this, server, forMs)
     else if (strikeServer === undefined) strike?.(this, forMs)
-    else if (server.isActive) {
-      server.disturb(forMs)
-      strikeServer(this, server, forMs)
-    }
+    else if (server.isActive) strikeServer(this, server, forMs)
   }
 }
 
@@ -67,27 +64,16 @@ export class RecordedConnections extends SimConnections {
 export function blockedLinks(
   world: HostWorld,
 ): Pick<SimNetwork, 'cut' | 'mend' | 'clog' | 'unclog'> {
-  const { connections, servers, serverIds } = world
+  const { connections, serverIds } = world
   const random = world.random.fork('links')
   const namesOf = ({ from, to }: Link) => [serverIds[from], serverIds[to]] as [string, string]
-  const affected = (links: readonly Link[]): readonly WorldServer[] => {
-    const only = servers.find(({ place }) => {
-      return links.every(({ from, to }) => from === place || to === place)
-    })
-    return only === undefined ? servers : [only]
-  }
   const cut = (links: readonly Link[]): void => {
     for (const link of links) connections.block(...namesOf(link))
-    for (const server of affected(links)) server.cuts += 1
   }
   const mend = (links: readonly Link[]): void => {
     const pairs = new Set(links.map((link) => namesOf(link).join()))
     if (random.chance(0.5)) connections.break((from, to) => pairs.has(`${from},${to}`))
     for (const link of links) connections.unblock(...namesOf(link))
-    for (const server of affected(links)) {
-      server.cuts -= 1
-      server.disturb()
-    }
   }
   return { cut, mend, clog: cut, unclog: mend }
 }

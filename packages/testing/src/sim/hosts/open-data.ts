@@ -1,7 +1,9 @@
 /** Opens the data directory of a server, which may be damaged, and connects it to the checkers. */
+
 import { type MemberData, withStorage } from 'kontiki/internal/member'
 import type { Recovered } from 'kontiki/internal/ports'
 import { ObservedStorage } from '../disk/observed-storage.ts'
+import { checking } from './checks.ts'
 import { inspectDisk } from './damage-files.ts'
 import type { WorldServer } from './server.ts'
 import type { HostWorld } from './world.ts'
@@ -11,8 +13,7 @@ export function withCheckers(world: HostWorld, server: WorldServer, data: Member
   const { id } = server
   return withStorage(data, (storage) => {
     const recovered = storage.recover()
-    if (server.isDamaged || world.faults.mayHaveLostData(server.name))
-      checkDamaged(world, server, recovered)
+    if (world.faults.mayHaveLostData(server.name)) checkDamaged(world, server, recovered)
     else server.checkers?.restarted(id, recovered)
     return new ObservedStorage(storage, recovered, {
       saving: (batches) => server.checkers?.saving(id, batches),
@@ -43,6 +44,6 @@ function requireCompleteLogElsewhere(world: HostWorld, id: string, commitIndex: 
     const lastIndex = other.state?.log.lastIndex ?? inspectDisk(other.disk).log.value?.lastIndex
     return (lastIndex ?? 0) >= commitIndex
   })
-  if (!isKept)
+  if (checking('a repair keeps the last intact copy') && !isKept)
     world.fail('last whole copy is kept', `${id} discards the last log with entry ${commitIndex}`)
 }

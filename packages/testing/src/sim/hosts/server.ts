@@ -1,4 +1,5 @@
 /** A server of a `HostWorld`. It reports its saves and applied entries to Raft's checkers. */
+
 import type { Random } from 'kontiki/internal/base/random.js'
 import type { HostParts, HostPlan, ServerEvents } from 'kontiki/internal/host'
 import { ownClientOptions } from 'kontiki/internal/library'
@@ -14,12 +15,10 @@ import type { Checkers } from '../checkers/index.ts'
 import type { CrashKind } from '../disk/disk.ts'
 import type { ClusterProcess } from '../time/process.ts'
 import type { FaultTarget } from '../world/nemesis.ts'
+import { checking } from './checks.ts'
 import { withCheckers } from './open-data.ts'
 import { type GivenParts, SimHost } from './sim-host.ts'
 import type { HostWorld } from './world.ts'
-
-/** How long after a fault a server may still be out of contact with the leader. */
-const recoveryMs: Milliseconds = 8000
 
 export class WorldServer extends SimHost implements FaultTarget {
   readonly place: number
@@ -32,10 +31,6 @@ export class WorldServer extends SimHost implements FaultTarget {
   startedAt: Milliseconds = 0
   /** Whether the server stays down for good. */
   isRetired = false
-  /** Whether its files were damaged since the disk was last emptied. */
-  isDamaged = false
-  /** The time at which a damaged database was last discarded; Infinity while one is in use. */
-  databaseDamagedUntil: Milliseconds = -Infinity
   /** Whether the server has lost data, and must leave the cluster and join again. */
   mustRejoin = false
   /**
@@ -44,9 +39,6 @@ export class WorldServer extends SimHost implements FaultTarget {
    * entries are missing.
    */
   isOutdated = false
-  /** The number of partitions that affect the server now. */
-  cuts = 0
-  #faultEffectUntil: Milliseconds = 0
   #timesEmptied = 0
   /** The codes of the warnings of the current process. */
   readonly #warnings = new Set<string>()
@@ -71,26 +63,16 @@ export class WorldServer extends SimHost implements FaultTarget {
     return this.isUp && !this.isPaused && !this.isClosing
   }
 
-  /** Whether a current or recent fault may keep this server from reaching the others. */
-  get isDisturbed(): boolean {
-    return !this.isActive || this.cuts > 0 || this.#world.now <= this.#faultEffectUntil
-  }
-
-  /** Marks the server as affected by a fault for `forMs`, plus the time to recover. */
-  disturb(forMs: Milliseconds = 0): void {
-    this.#faultEffectUntil = Math.max(this.#faultEffectUntil, this.#world.now + forMs + recoveryMs)
-  }
-
   /** Records that the server's files are damaged, until its disk is emptied. */
   recordDamage(): void {
     const before = this.#timesEmptied
-    this.isDamaged = true
     this.#world.faults.addDamage(this.name, 'damage', () => this.#timesEmptied === before)
   }
 
   /** Records the outages that have begun. Many faults and workloads cause each of them. */
   recordOutages(): void {
     if (!this.isActive) this.#record('down', () => !this.#participates)
+    if (this.isClosing || this.isOutdated) this.#record('leaving', () => !this.#participates)
     if (this.lagMs > 0) this.#record('lags', () => this.lagMs > 0)
     if (this.#hasWrongAddress) this.#record('wrongAddress', () => this.#hasWrongAddress)
     if (!this.#participates && this.#world.faults.mayHaveLostData(this.name))
@@ -124,7 +106,6 @@ export class WorldServer extends SimHost implements FaultTarget {
   }
 
   override start(): void {
-    this.disturb()
     this.recordOutages()
     this.startedAt = this.#world.now
     this.#warnings.clear()
@@ -144,7 +125,6 @@ export class WorldServer extends SimHost implements FaultTarget {
   empty(): void {
     this.crash('kill')
     this.disk.wipe()
-    this.isDamaged = false
     this.#timesEmptied += 1
     this.#world.faults.observe()
     this.isOutdated = false
@@ -160,10 +140,8 @@ export class WorldServer extends SimHost implements FaultTarget {
     this.incarnation = data.incarnation
     // Return no digest while a database is damaged: its errors make this server's state differ.
     const digest = (): number | null => {
-      return this.databaseDamagedUntil === Infinity ||
-        world.faults.has(this.name, 'damagedDatabase', Infinity)
-        ? null
-        : (this.running?.host.member.replica?.digest ?? null)
+      if (world.faults.has(this.name, 'damagedDatabase', Infinity)) return null
+      return this.running?.host.member.replica?.digest ?? null
     }
     let parts: GivenParts = {
       plan,
@@ -181,6 +159,7 @@ export class WorldServer extends SimHost implements FaultTarget {
   }
 
   protected override started(): void {
+    checking('a server stops only after a fault')
     this.#world.updateClients()
     for (const workload of this.#world.workloads) workload.started?.(this)
   }

@@ -38,8 +38,6 @@ export interface Workload {
   started?(server: WorldServer): void
   ended?(server: WorldServer, kind: CrashKind): void
   warned?(server: WorldServer, code: string, text: string): void
-  /** Whether a server had a valid reason to stop with this error. It is then restarted. */
-  excuses?(server: WorldServer, error: Error): boolean
   /** Called after each event of a server, so it must be fast. */
   afterTurn?(server: WorldServer): void
   /** Called for each message of Raft between two servers. */

@@ -3,6 +3,7 @@
  * cluster ids and a data directory. Workloads start the servers, use them and check them, while the
  * faults strike. Then the faults end, and the cluster must recover.
  */
+
 import type { Random } from 'kontiki/internal/base/random.js'
 import {
   ClientCore,
@@ -12,7 +13,7 @@ import {
   withPassword,
 } from 'kontiki/internal/client'
 import { type Milliseconds, makeConfiguration, type ServerId } from 'kontiki/internal/raft'
-import { isDamage } from 'kontiki/internal/state-machine'
+import { isDamage, ProgramOutdated } from 'kontiki/internal/state-machine'
 import { decodeDatagram } from 'kontiki/internal/wire'
 import { Checkers } from '../checkers/index.ts'
 import type { SimConnections } from '../network/connections.ts'
@@ -23,6 +24,7 @@ import type { Trace } from '../trace/trace.ts'
 import { CheckedSimulation, failureOf } from '../world/failure.ts'
 import type { FaultKind } from '../world/options.ts'
 import type { Director } from '../world/world.ts'
+import { checking } from './checks.ts'
 import { blockedLinks, type Fault, HostNemesis, RecordedConnections } from './nemesis.ts'
 import type { HostOptions } from './options.ts'
 import { WorldServer } from './server.ts'
@@ -147,7 +149,8 @@ export class HostWorld extends CheckedSimulation {
   *waitUntil(pending: () => string | null, everyMs: Milliseconds = 20): Script {
     const deadline = this.now + waitTimeoutMs * this.options.pace
     for (let goal = pending(); goal !== null; goal = pending()) {
-      if (this.now > deadline) this.fail('liveness', `${goal}: ${this.#summary()}`)
+      if (checking('the cluster recovers in time') && this.now > deadline)
+        this.fail('liveness', `${goal}: ${this.#summary()}`)
       yield* this.wait(everyMs)
     }
   }
@@ -189,13 +192,11 @@ export class HostWorld extends CheckedSimulation {
     if (this.told.length > traceLinesMax) this.told.shift()
   }
 
-  /** Fails the run, unless an error of the disk or a workload explains why the server stopped. */
+  /** Fails the run, unless a fault during the life of the server's process explains its stop. */
   stopped(id: ServerId, error: Error): void {
     const server = this.server(id) as WorldServer
-    const isExcused =
-      (isDamage(error) && this.faults.has(id, 'machineRepair', server.startedAt)) ||
-      this.workloads.some((workload) => workload.excuses?.(server, error))
-    if (!isExcused && !String(error).includes(': simulated')) {
+    const cause = faultBehind(error, !server.isUp || this.faults.mayHaveLostData(id))
+    if (!this.faults.has(id, cause, server.startedAt)) {
       this.failure ??= failureOf(error, this.now, id)
       return
     }
@@ -259,8 +260,6 @@ export class HostWorld extends CheckedSimulation {
     this.nemesis.stop()
     this.connections.calm()
     for (const server of this.servers) {
-      if (server.cuts > 0) server.disturb()
-      server.cuts = 0
       server.disk.repair()
       server.unpause()
       this.deployment.restart(server)
@@ -285,4 +284,14 @@ export class HostWorld extends CheckedSimulation {
     })
     return lines.join('; ')
   }
+}
+
+/** Returns the only kind of fault that may stop a server with this error. */
+function faultBehind(error: Error, mayOpenLog: boolean): string {
+  if (error.name === 'SecondClusterError') return 'falseClaims'
+  if ([error, error.cause].some((one) => one instanceof ProgramOutdated)) return 'oldProgram'
+  if (error.message.includes('EIO')) return 'failingDisks'
+  if (error.message.includes('ENOSPC') && mayOpenLog) return 'fullDisks'
+  // A process repairs its state machine only once.
+  return isDamage(error) ? 'machineRepair' : 'none'
 }

@@ -15,6 +15,9 @@ export class ClusterProcess implements Clock {
   readonly #clockRate: number
   isGone = false
   isPaused = false
+  /** The time that the clock has missed while the host was suspended. */
+  missedMs: Milliseconds = 0
+  readonly suspendedMs = (): Milliseconds => this.missedMs
   #deferredWhilePaused: (() => void)[] = []
 
   /**

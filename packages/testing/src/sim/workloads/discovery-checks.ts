@@ -2,21 +2,30 @@
  * Checks the decisions of discovery: no instance bootstraps a second cluster after its look-up has
  * found the first, and no healthy voter loses its vote.
  */
-import { probeValidMs } from 'kontiki/internal/discovery'
-import { type Configuration, incarnationOf, type Milliseconds } from 'kontiki/internal/raft'
+
+import { probeValidMs, runningMs } from 'kontiki/internal/discovery'
+import type { Configuration, Leader, Milliseconds, ServerId } from 'kontiki/internal/raft'
 import type { ClusterRecord } from 'kontiki/internal/storage'
 import { Platform } from '../discovery/platform.ts'
+import { checking } from '../hosts/checks.ts'
 import type { WorldServer } from '../hosts/server.ts'
 import type { GivenParts } from '../hosts/sim-host.ts'
 import type { Workload } from '../hosts/workload.ts'
 import type { HostWorld } from '../hosts/world.ts'
 
+/**
+ * The time after a fault in which a leader may miss a voter. A probe or a connection times out
+ * after 3 s. A late report is then valid for 3 s, and the back-offs for two addresses take less.
+ */
+const reconnectMs = 2 * runningMs
+
 export class DiscoveryChecks implements Workload {
   readonly #world: HostWorld
-  readonly #startedAt = new Map<WorldServer, Milliseconds>()
   /** When each instance first learned that a cluster exists. */
   readonly #foundClusterAt = new Map<WorldServer, Milliseconds>()
   #firstCluster: { readonly clusterId: string; readonly creator: WorldServer } | null = null
+  /** The voters that worked after each leader's previous event. */
+  readonly #workingVoters = new WeakMap<Leader, ServerId[]>()
   #checkedConfiguration: Configuration | null = null
 
   constructor(world: HostWorld) {
@@ -32,7 +41,6 @@ export class DiscoveryChecks implements Workload {
     const world = this.#world
     const meets = (): void =>
       void this.#foundClusterAt.set(server, this.#foundClusterAt.get(server) ?? world.now)
-    this.#startedAt.set(server, world.now)
     const settle = (record: ClusterRecord): void => {
       this.settles(server, record)
       data.settle(record)
@@ -47,10 +55,35 @@ export class DiscoveryChecks implements Workload {
 
   afterTurn(server: WorldServer): void {
     const { state } = server
-    if (state?.role.kind !== 'leader' || state.configuration === this.#checkedConfiguration) return
-    if (state.configurations.newestIndex < state.role.firstIndexOfTerm) return
-    this.#checkedConfiguration = state.configuration
-    this.#checkChange(server, state.configuration)
+    if (state?.role.kind !== 'leader') return
+    const { role, configuration } = state
+    const { voters } = configuration
+    const lost = this.#workingVoters.get(role)?.find((id) => !voters.includes(id))
+    if (lost)
+      this.#world.fail('seats are kept', `${server.id} takes the vote of ${lost}, which works`)
+    const working = voters.filter((id) => this.works(id, server, role))
+    this.#workingVoters.set(role, working)
+    checking(
+      'a working voter keeps its vote during faults',
+      working.length > 1 && !this.#world.isHealed,
+    )
+    if (configuration === this.#checkedConfiguration) return
+    if (state.configurations.newestIndex < role.firstIndexOfTerm) return
+    this.#checkedConfiguration = configuration
+    this.#checkChange(server, configuration)
+  }
+
+  /** Whether a voter has answered its leader in time, or no fault has kept it from answering. */
+  works(id: ServerId, leader: WorldServer, { peers }: Leader): boolean {
+    const { faults, now } = this.#world
+    if (faults.has(id, 'leaving', now - reconnectMs)) return false
+    const isExpendable = faults.has(id, 'leaving', 0) || faults.has(id, 'displaced', 0)
+    const limitMs = isExpendable
+      ? 2 * (leader.state?.options.electionTimeoutMaxMs ?? 0)
+      : this.#platform.replaceAfterMs
+    const silentMs =
+      (leader.running?.process.now() ?? 0) - (peers.get(id)?.provenContactAt ?? Infinity)
+    return silentMs < limitMs || now - faults.healthySince(id, leader.id) > reconnectMs
   }
 
   /** Checks for a second cluster. Called before an instance stores its cluster id. */
@@ -61,6 +94,7 @@ export class DiscoveryChecks implements Workload {
       world.clusterId = clusterId
       world.watch(founders ?? [])
     }
+    checking('instances form one cluster')
     if (clusterId === this.#firstCluster.clusterId) return
     const longAgo = world.now - 1.5 * probeValidMs
     const informed = world.running.find((one) => {
@@ -69,7 +103,7 @@ export class DiscoveryChecks implements Workload {
         (this.#foundClusterAt.get(one) ?? Infinity) <= longAgo ||
         one === this.#firstCluster?.creator
       const isListed = this.#platform.listed.get(server)?.includes(one.address) === true
-      return hasMet && isListed && (this.#startedAt.get(one) as number) <= longAgo
+      return hasMet && isListed && one.startedAt <= longAgo
     })
     const what = `${server.id} bootstraps a second cluster`
     if (informed === undefined) world.abandon(`${what}, because its look-up missed the first`)
@@ -77,11 +111,11 @@ export class DiscoveryChecks implements Workload {
   }
 
   /** Checks a configuration that a leader has just appended. */
-  #checkChange(leader: WorldServer, configuration: Configuration): void {
-    const { voters, votersOld } = configuration
+  #checkChange(leader: WorldServer, { voters, votersOld }: Configuration): void {
     const world = this.#world
     const fail = (what: string): void => world.fail('seats are kept', `${leader.id} ${what}`)
-    const { sizeMax, displaced } = this.#platform
+    const { sizeMax } = this.#platform
+    checking('a leader keeps the number of voters')
     if (voters.length > sizeMax) fail(`makes ${voters.length} voters`)
     const removed = world.server(votersOld?.find((id) => !voters.includes(id)) ?? '')
     if (votersOld === null || removed === undefined) return
@@ -89,12 +123,7 @@ export class DiscoveryChecks implements Workload {
     const size = leader.running?.parts.discovery?.size ?? sizeMax
     if (votersOld.length > size && voters.length < votersOld.length) return
     world.marks.hit('voter replaced by its leader')
-    const isDisturbed = removed.isDisturbed || leader.isDisturbed
-    // An instance that runs with an emptied disk is not the voter of that name.
-    const isEmptied =
-      (incarnationOf(configuration, removed.id) ?? removed.incarnation) !== removed.incarnation
-    if (!isDisturbed && !isEmptied) fail(`takes the vote of ${removed.id}, which works`)
-    if (voters.length < votersOld.length && !displaced.has(removed)) {
+    if (voters.length < votersOld.length && !world.faults.has(removed.id, 'displaced', 0)) {
       fail(`removes ${removed.id} without a successor`)
     }
   }

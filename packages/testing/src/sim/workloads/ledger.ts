@@ -3,15 +3,17 @@
  * command must be executed once, at the same position and with the same version on all servers. In
  * the end, all members must have all commands, and no snapshot may copy the files.
  */
+
 import { broken } from 'kontiki/internal/base/assert.js'
 import { concatBytes, noBytes } from 'kontiki/internal/base/bytes.js'
 import type { Random } from 'kontiki/internal/base/random.js'
 import type { ClientCore, RequestResult } from 'kontiki/internal/client'
 import { defineDiskMachine } from 'kontiki/internal/library'
-import { featuresOfMachine, isDamage, lostFiles, runnerOf } from 'kontiki/internal/state-machine'
+import { featuresOfMachine, lostFiles, runnerOf } from 'kontiki/internal/state-machine'
 import { machinePrefix, memberMachine } from 'kontiki/internal/store-api'
 import type { CrashKind } from '../disk/disk.ts'
 import { SimFolders } from '../disk/folders.ts'
+import { checking } from '../hosts/checks.ts'
 import type { WorldServer } from '../hosts/server.ts'
 import type { GivenParts } from '../hosts/sim-host.ts'
 import type { Script, Workload } from '../hosts/workload.ts'
@@ -24,9 +26,6 @@ const machineName = 'ledger'
 
 /** The maximum size of a snapshot without the ledger's files: only sessions and features. */
 const snapshotBaseBytes = 500
-
-/** Matches the warnings that the ledger's files are ahead of the log or behind its snapshot. */
-const mismatchPattern = /which the log lacks|lack the result of entry|they were durable through/
 
 /** Returns the version of the ledger that a server uses; 0 if there is none. */
 export function activeVersion(
@@ -48,8 +47,6 @@ export class Ledger implements Workload {
   readonly #world: HostWorld
   readonly #random: Random
   readonly #folders: readonly SimFolders<LedgerFiles>[]
-  /** For each server, its number of starts (`lives`) when a repair last replaced its files. */
-  readonly #startCountAtLastRepair = new Map<WorldServer, number>()
   /** The prefix that routes a request to the ledger; empty if the servers have no store. */
   readonly #prefix: Uint8Array
   /** For each executed serial number: its position from 1, and the version that executed it. */
@@ -59,6 +56,7 @@ export class Ledger implements Workload {
   >()
   /** Whether the run has an upgrade whose new version has not executed a command yet. */
   #awaitsNewVersion: boolean
+  readonly #reportedAsNotApplied: number[] = []
   #lastSerial = 0
   #unansweredCount = 0
   #acknowledgedPosition = 0
@@ -98,13 +96,10 @@ export class Ledger implements Workload {
         if (isDeleted) throw lostFiles('were deleted')
       },
       suspended: () => {
-        this.#startCountAtLastRepair.set(server, server.lives)
+        this.#world.faults.addOutage(server.name, 'machineRepair')
         marks.hit('files on disk replaced after damage')
       },
-      quarantining: () => {
-        this.#requireOtherIntactCopy(server)
-        server.recordDamage()
-      },
+      quarantining: () => this.#requireOtherIntactCopy(server),
     })
     return { ...parts, plan: { ...parts.plan, machine }, data: { ...parts.data, machineFiles } }
   }
@@ -115,24 +110,12 @@ export class Ledger implements Workload {
     this.#foldersOf(server).lose()
   }
 
-  /** Accepts a stop caused by damage if the process has used up its one repair. */
-  excuses(server: WorldServer, error: Error): boolean {
-    return isDamage(error) && this.#startCountAtLastRepair.get(server) === server.lives
-  }
-
   ended(server: WorldServer, kind: CrashKind): void {
     if (kind !== 'power' || this.filesOf(server).losePower() === 0) return
     this.#world.marks.hit('batches on disk lost')
   }
 
-  warned(server: WorldServer, code: string, text: string): void {
-    // A crash alone must never need a repair. The repair would hide such a bug, so fail here.
-    if (this.#world.options.kind === 'onDisk' && !server.isDamaged && mismatchPattern.test(text)) {
-      this.#world.fail(
-        'durable data is kept',
-        `${server.id} needs a repair without damage: ${text}`,
-      )
-    }
+  warned(_: WorldServer, code: string, text: string): void {
     if (code !== 'DISK_FULL' || !text.includes('state machine')) return
     this.#world.marks.hit('batch on disk found no space')
   }
@@ -166,7 +149,7 @@ export class Ledger implements Workload {
     const world = this.#world
     const { leader, options, deployment } = world
     if (options.kind !== 'onDisk' || deployment.members.length < 2 || leader === null) return
-    if (!this.#random.chance(0.3)) return
+    checking('a stalled state machine stops no cluster')
     const files = this.filesOf(leader)
     files.storageFault = this.#random.pick(['full', 'hung'] as const)
     world.tell(`the ledger of ${leader.id} is ${files.storageFault}`)
@@ -180,6 +163,11 @@ export class Ledger implements Workload {
     yield* world.waitUntil(() => (isAnswered ? null : 'a command is unanswered'))
     files.storageFault = null
     yield* world.waitForRecovery('a stalled ledger')
+  }
+
+  check(): void {
+    const serial = this.#reportedAsNotApplied.find((one) => this.#executionsBySerial.has(one))
+    if (serial) this.#world.fail('promises are kept', `executed command ${serial} got notApplied`)
   }
 
   /** Sends one command, and waits until it succeeds or fails. */
@@ -208,7 +196,8 @@ export class Ledger implements Workload {
       .map((voter) => this.filesOf(voter))
       .filter(({ silentDamage, lines }) => silentDamage === null && lines.length > 0)
     const hasFlawed = this.#folders.some(({ own }) => own.silentDamage !== null)
-    if (!hasFlawed || intact.length !== 1 || intact[0] !== this.filesOf(server)) return
+    if (!checking('a repair keeps the last intact copy', hasFlawed)) return
+    if (intact.length !== 1 || intact[0] !== this.filesOf(server)) return
     this.#world.fail('last whole copy is kept', `${server.id} discards the last intact ledger`)
   }
 
@@ -222,6 +211,7 @@ export class Ledger implements Workload {
       this.#world.marks.hit('command on disk executed by a new version')
     }
     const first = this.#executionsBySerial.get(serial)
+    checking('a command on disk is executed as reported')
     if (first?.place === place && first.version === version) return
     const what = `has executed ${serial} as command ${place} on disk, with version ${version}`
     this.#world.fail('exactly once', `${server.id} ${what}`)
@@ -243,6 +233,7 @@ export class Ledger implements Workload {
     this.#unansweredCount += 1
     const done = (result: RequestResult): void => {
       this.#unansweredCount -= 1
+      if (result.error?.outcome === 'notApplied') this.#reportedAsNotApplied.push(serial)
       const place = result.error === null ? this.#positionIn(result.response) : null
       if (place === null) return
       this.#acknowledgedPosition = Math.max(this.#acknowledgedPosition, place)

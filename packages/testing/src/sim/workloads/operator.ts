@@ -3,11 +3,13 @@
  * operator also adds, moves and removes servers, in the same steps as `openAdmin`, and lets a
  * server that has lost its data join again. The operator does one thing at a time.
  */
+
 import type { Random } from 'kontiki/internal/base/random.js'
 import { type ClientCore, type MembershipGoal, nextMembershipStep } from 'kontiki/internal/client'
 import { clusterExistsMarkerName } from 'kontiki/internal/member'
 import type { Milliseconds, ServerId } from 'kontiki/internal/raft'
 import type { AdminAnswer, AdminQuestion, MembersAnswer } from 'kontiki/internal/wire'
+import { checking } from '../hosts/checks.ts'
 import type { WorldServer } from '../hosts/server.ts'
 import type { GivenParts } from '../hosts/sim-host.ts'
 import type { Deployment, Script } from '../hosts/workload.ts'
@@ -106,17 +108,9 @@ export class Operator implements Deployment {
     return { ...parts, servers: this.addressesFor(server) }
   }
 
-  /**
-   * Accepts a `SecondClusterError` during the bootstrap, which an unauthenticated peer can cause by
-   * claiming another cluster. Like an operator, it deletes the file that records that claim.
-   */
-  excuses({ disk }: WorldServer, error: Error): boolean {
-    if (this.#world.clusterId !== '' || error.name !== 'SecondClusterError') return false
-    disk.files.delete(clusterExistsMarkerName)
-    return true
-  }
-
   restart(server: WorldServer): void {
+    // During the bootstrap, this file records only the false claim of an unauthenticated peer.
+    if (this.#world.clusterId === '') server.disk.files.delete(clusterExistsMarkerName)
     // Restart even a server whose join timed out: the quorum for its removal may need its vote.
     const mayRun = !server.mustRejoin || this.#timedOutJoiners.has(server)
     if (!server.isUp && mayRun && this.wanted.has(server.id)) server.start()
@@ -240,6 +234,7 @@ export class Operator implements Deployment {
       if (view?.kind !== 'members' || !view.isSettled) return
       this.#callAdmin(addLearnerRequest(view, id, address), (answer) => {
         if (answer?.kind === 'refused') this.#world.marks.hit('impossible member refused')
+        checking('an invalid member is refused', answer !== null)
         if (answer?.kind !== 'changed') return
         const what = `${JSON.stringify(id).slice(0, 20)} at ${JSON.stringify(address).slice(0, 20)}`
         this.#world.fail('strangers stay outside', `${view.leaderId} adds ${what}`)

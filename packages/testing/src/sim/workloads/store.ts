@@ -2,6 +2,7 @@
  * Clients of the store, which write, compare and read a few keys until the run ends. Their history
  * must be linearizable. After the faults, every member must apply a new write.
  */
+
 import { utf8Encode } from 'kontiki/internal/base/bytes.js'
 import type { Random } from 'kontiki/internal/base/random.js'
 import type { ClientCore, RequestResult } from 'kontiki/internal/client'
@@ -13,6 +14,7 @@ import {
   type StoreCommand,
   type StoreQuery,
 } from 'kontiki/internal/store'
+import { checking } from '../hosts/checks.ts'
 import type { Workload } from '../hosts/workload.ts'
 import type { HostWorld } from '../hosts/world.ts'
 import { HistoryRecorder } from '../world/client-observers.ts'
@@ -45,6 +47,7 @@ export class StoreClients implements Workload {
   }
 
   check(): void {
+    checking('the store is linearizable')
     this.#history.check(this.#world, null)
     this.#world.marks.hit('history of the store checked on hosts')
   }
@@ -68,7 +71,8 @@ export class StoreClients implements Workload {
       if (isWritten) this.#acknowledgedWrites.push({ askedAt, index: result.index })
       then(result)
     }
-    if (request.kind === 'range') client.query(encodeStoreRequest(request), {}, done)
+    const consistency = name === 'c2' ? 'lease' : 'linearizable'
+    if (request.kind === 'range') client.query(encodeStoreRequest(request), { consistency }, done)
     else client.request(encodeStoreRequest(request), {}, done)
   }
 

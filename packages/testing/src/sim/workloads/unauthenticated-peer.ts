@@ -4,6 +4,7 @@
  * it sends invented entries, votes and terms. It never has the cluster's real id. Leaders also get
  * invented responses about snapshots.
  */
+
 import type { Random } from 'kontiki/internal/base/random.js'
 import {
   type Hello,
@@ -22,6 +23,7 @@ import {
   type ServerId,
 } from 'kontiki/internal/raft'
 import { encodeMessage } from 'kontiki/internal/wire'
+import { checking } from '../hosts/checks.ts'
 import type { WorldServer } from '../hosts/server.ts'
 import type { Workload } from '../hosts/workload.ts'
 import type { HostWorld } from '../hosts/world.ts'
@@ -106,10 +108,19 @@ export class UnauthenticatedPeer implements Workload {
       to: server.id,
       toIncarnation: this.#random.pick([0, server.incarnation, 7]),
     }
+    const { running, name } = server
+    if (!this.#isBootstrapped)
+      this.#world.faults.addOutage(name, 'falseClaims', () => !this.#isBootstrapped)
+    const mustRefuse =
+      server.state?.wasMember === true && (from.clusterId !== '' || from.serverId.startsWith('x'))
     const dialer = this.#world.lines.dialer(this.#process)
     const connection = dialer.connectToServer(server.address, hello, {
-      answered: (answer) =>
-        this.#handleHandshakeAnswer(connection, answer?.kind ?? null, from.serverId, server.id),
+      answered: (answer) => {
+        const applies = mustRefuse && server.running === running
+        if (checking('an unauthenticated peer is refused', applies) && answer?.kind === 'welcome')
+          this.#world.fail('strangers stay outside', `${name} accepts ${JSON.stringify(from)}`)
+        this.#handleHandshakeAnswer(connection, answer?.kind ?? null, from.serverId, server.id)
+      },
       frame: () => {},
       closed: () => {},
     })

@@ -2,10 +2,11 @@
  * A rolling upgrade from version 1 to version 2 of the on-disk state machine, during the faults.
  * Version 2 must not become active while a member runs version 1, and must be active in the end.
  */
+
 import type { Random } from 'kontiki/internal/base/random.js'
 import type { HostPlan } from 'kontiki/internal/host'
 import { type ServerId, serversOf } from 'kontiki/internal/raft'
-import { ProgramOutdated } from 'kontiki/internal/state-machine'
+import { checking } from '../hosts/checks.ts'
 import type { WorldServer } from '../hosts/server.ts'
 import type { Workload } from '../hosts/workload.ts'
 import type { HostWorld } from '../hosts/world.ts'
@@ -33,19 +34,17 @@ export class Upgrade implements Workload {
     return plan
   }
 
-  /** Accepts the stop of a server that runs the old program after version 2 became active. */
-  excuses(_: WorldServer, error: Error): boolean {
-    // `ProgramOutdated` may be wrapped in the error for the log entry.
-    const isOutdated = [error, error.cause].some((one) => one instanceof ProgramOutdated)
-    return this.#isNewVersionActive && isOutdated
-  }
-
   afterTurn(server: WorldServer): void {
     if (this.#isNewVersionActive || server.version < 2 || activeVersion(this.#world, server) < 2)
       return
     this.#isNewVersionActive = true
     const world = this.#world
     world.marks.hit('new version activated after a rolling upgrade')
+    // An instance that was no member yet may still run version 1, and must then stop.
+    for (const one of world.servers)
+      if (one.lives > 0 && one.version < 2)
+        world.faults.addOutage(one.name, 'oldProgram', () => one.version < 2)
+    checking('a version waits for all members')
     const old = this.#members().find((id) => {
       return this.#membersBeforeUpgrade?.includes(id) === true && world.server(id)?.version === 1
     })

@@ -7,7 +7,6 @@ import type { Milliseconds } from 'kontiki/internal/raft'
 interface InjectedFault {
   readonly kind: string
   readonly losesData: boolean
-  readonly startMs: Milliseconds
   /** The first time at which `lasts` was false; Infinity until then. */
   endMs: Milliseconds
   readonly lasts: () => boolean
@@ -64,9 +63,11 @@ export class FaultRecord {
     return times[Math.floor(voters.length / 2)] ?? Infinity
   }
 
-  #add(name: string, given: Omit<InjectedFault, 'startMs' | 'endMs'>): void {
-    const fault = { ...given, startMs: this.#clock.now, endMs: Infinity }
-    this.#faults.set(name, [...this.#of(name), fault])
+  #add(name: string, given: Omit<InjectedFault, 'endMs'>): void {
+    const fault = { ...given, endMs: Infinity }
+    // No answer depends on an ended fault once the same kind has recurred.
+    const kept = this.#of(name).filter((one) => one.kind !== fault.kind || one.endMs === Infinity)
+    this.#faults.set(name, [...kept, fault])
     this.#lasting.add(fault)
   }
 
