@@ -2,45 +2,37 @@
  * Starts instances on copies of data directories, and checks that at most one clone participates.
  */
 
-import type { Random } from 'kontiki/internal/base/random.js'
 import { incarnationOf } from 'kontiki/internal/raft'
 import { checking } from '../hosts/checks.ts'
 import type { WorldServer } from '../hosts/server.ts'
-import type { Script, Workload } from '../hosts/workload.ts'
-import type { HostWorld } from '../hosts/world.ts'
+import { type Script, type Workload, WorldPart } from '../hosts/workload.ts'
 import { Platform } from './platform.ts'
 import { ForeignInstance } from './platform-foreign-instance.ts'
 
-export class CopiedDirectories implements Workload {
-  readonly #world: HostWorld
-  readonly #random: Random
+export class CopiedDirectories extends WorldPart implements Workload {
+  readonly #random = this.world.random.fork('copies')
   /** Instances of a second service, whose container image includes a developer's data directory. */
   #imageClones: ForeignInstance[] = []
 
-  constructor(world: HostWorld) {
-    this.#world = world
-    this.#random = world.random.fork('copies')
-  }
-
   begin(): void {
     const common = { id: 'laptop', size: 3, dnsName: 'image.test' }
-    const laptop = new ForeignInstance(this.#world, { ...common, name: 'laptop', lookUp: null })
+    const laptop = new ForeignInstance(this.world, { ...common, name: 'laptop', lookUp: null })
     laptop.start()
-    this.#world.later(1000, () => laptop.close(() => this.#deployImage(laptop, common)))
+    this.world.later(1000, () => laptop.close(() => this.#deployImage(laptop, common)))
   }
 
   pending(): string | null {
     const leaders = this.#imageClones.filter(({ hasLed }) => hasLed)
     const names = leaders.map(({ name }) => name).join(' and ')
     if (checking('only one copy of a directory serves', leaders.length > 0) && leaders.length > 1)
-      this.#world.fail('one cluster', `${names} serve copies of one directory`)
+      this.world.fail('one cluster', `${names} serve copies of one directory`)
     const undecided = this.#imageClones.find(({ hasLed, hasWithdrawn }) => !hasLed && !hasWithdrawn)
     if (undecided !== undefined) return `${undecided.name} neither serves nor withdraws`
     return this.#imageClones.length > 0 && leaders.length === 0 ? 'all clones have withdrawn' : null
   }
 
   *afterRecovery(): Script {
-    const platform = this.#world.workload(Platform) as Platform
+    const platform = this.world.workload(Platform) as Platform
     for (const pod of this.#imageClones.splice(0)) pod.crash('kill')
     if (this.#random.chance(0.3)) yield* this.#cloneVolume(platform)
     if (this.#random.chance(0.3))
@@ -49,7 +41,7 @@ export class CopiedDirectories implements Workload {
 
   /** Restarts a follower on an older snapshot of its volume, which the member must repair. */
   *restoreOldVolume(platform: Platform, server: WorldServer): Script {
-    const world = this.#world
+    const { world } = this
     const { leader } = world
     if (platform.size < 3 || world.options.hasLedger || server === leader || !server.isActive)
       return
@@ -78,7 +70,7 @@ export class CopiedDirectories implements Workload {
 
   /** Clones the volume of a running member, and starts a second instance on it. */
   *#cloneVolume(platform: Platform): Script {
-    const world = this.#world
+    const { world } = this
     const original = this.#random.pick(platform.members)
     // The clone runs only the store, so it could not open the ledger's files.
     if (world.options.hasLedger || !original.isActive) return
@@ -105,7 +97,7 @@ export class CopiedDirectories implements Workload {
     laptop: ForeignInstance,
     common: { id: string; size: number; dnsName: string },
   ): void {
-    const world = this.#world
+    const { world } = this
     const random = this.#random
     const listedAt = world.now + random.pick([0, 4000])
     const lookUp = (): string[] => (world.now < listedAt ? [] : pods.map(({ address }) => address))

@@ -1,17 +1,10 @@
 /** A deploy that changes `size` on the recovered cluster, one instance at a time. */
-import type { Script, Workload } from '../hosts/workload.ts'
-import type { HostWorld } from '../hosts/world.ts'
+import { type Script, type Workload, WorldPart } from '../hosts/workload.ts'
 import { Platform } from './platform.ts'
 
-export class ClusterResize implements Workload {
-  readonly #world: HostWorld
-
-  constructor(world: HostWorld) {
-    this.#world = world
-  }
-
+export class ClusterResize extends WorldPart implements Workload {
   *afterRecovery(): Script {
-    const world = this.#world
+    const { world } = this
     const random = world.random.fork('resize')
     const platform = world.workload(Platform) as Platform
     const size = random.pick([1, 3, 5].filter((other) => other !== platform.size))

@@ -7,7 +7,6 @@
  */
 
 import { bytesEqual } from 'kontiki/internal/base/bytes.js'
-import type { Random } from 'kontiki/internal/base/random.js'
 import { isRebuilding, type LogIndex, type RaftState, type Term } from 'kontiki/internal/raft'
 import { checking } from '../hosts/checks.ts'
 import {
@@ -20,8 +19,7 @@ import {
 } from '../hosts/damage-files.ts'
 import type { Fault } from '../hosts/nemesis.ts'
 import { WorldServer } from '../hosts/server.ts'
-import type { Script, Workload } from '../hosts/workload.ts'
-import type { HostWorld } from '../hosts/world.ts'
+import { type Script, type Workload, WorldPart } from '../hosts/workload.ts'
 import { Ledger } from '../workloads/ledger.ts'
 
 export const repairFaults: readonly Fault[] = [
@@ -53,9 +51,8 @@ const majorityDamagedMs = 4000
 /** The time that a restarted server needs to contact all members. */
 const reconnectingMs = 1500
 
-export class SelfRepair implements Workload {
-  readonly #world: HostWorld
-  readonly #random: Random
+export class SelfRepair extends WorldPart implements Workload {
+  readonly #random = this.world.random.fork('repair')
   /** For each data directory, by incarnation, the term in which it began its latest rebuild. */
   readonly #rebuildTerms = new Map<number, Term>()
   /** The `rebuildTerm` of each running server after its previous event. */
@@ -63,14 +60,9 @@ export class SelfRepair implements Workload {
   /** How many more times to restart a server while it rebuilds its damaged log. */
   #restartsLeft = 0
 
-  constructor(world: HostWorld) {
-    this.#world = world
-    this.#random = world.random.fork('repair')
-  }
-
   /** Picks a server that may lose data now, and that has the files that a repair needs. */
   get #victim(): WorldServer | null {
-    const server = this.#world.deployment.pickDamageTarget(this.#random)
+    const server = this.world.deployment.pickDamageTarget(this.#random)
     return server?.disk.files.has('cluster.copy') ? server : null
   }
 
@@ -79,16 +71,16 @@ export class SelfRepair implements Workload {
     if (server === null) return
     const isRestarted = server.isUp && this.#random.chance(0.5)
     if (isRestarted) server.crash('kill')
-    const ledger = this.#world.workload(Ledger)
-    const database = this.#world.workloads.find(({ damageDatabase }) => damageDatabase)
+    const ledger = this.world.workload(Ledger)
+    const database = this.world.workloads.find(({ damageDatabase }) => damageDatabase)
     if (database?.damageDatabase !== undefined && this.#random.chance(0.6)) {
-      this.#world.nemesis.note(fault, server.place, database.damageDatabase(server, how))
+      this.world.nemesis.note(fault, server.place, database.damageDatabase(server, how))
     } else if (ledger !== undefined && how === 'lost' && this.#random.chance(0.6)) {
       ledger.loseFiles(server)
-      this.#world.nemesis.note(fault, server.place, 'the files of its ledger are lost')
+      this.world.nemesis.note(fault, server.place, 'the files of its ledger are lost')
     } else {
       const names = this.#random.pick([logFiles, logFiles, metadataFiles])
-      this.#world.nemesis.note(fault, server.place, this.#damageFileOf(server, names, how))
+      this.world.nemesis.note(fault, server.place, this.#damageFileOf(server, names, how))
     }
     this.#restartsLeft = this.#random.integer(0, 3)
     if (isRestarted) server.start()
@@ -109,30 +101,30 @@ export class SelfRepair implements Workload {
       checking('a server votes only after its rebuild', state.log.lastTerm < known) &&
       !isRebuilding(state)
     ) {
-      this.#world.fail('durable data is kept', `${server.id} may vote before its log is rebuilt`)
+      this.world.fail('durable data is kept', `${server.id} may vote before its log is rebuilt`)
     }
     if (this.#restartsLeft > 0 && isRebuilding(state)) this.#interruptRebuild(server, state)
   }
 
   started({ name }: WorldServer): void {
-    checking('only damaged files are repaired', !this.#world.faults.mayHaveLostData(name))
+    checking('only damaged files are repaired', !this.world.faults.mayHaveLostData(name))
   }
 
   /** Fails on a repair without injected damage, which would hide a bug of the storage. */
   warned({ name }: WorldServer, code: string, text: string): void {
-    const { faults } = this.#world
+    const { faults } = this.world
     const isRepair = code === 'DAMAGE' ? !faults.has(name, 'failingDisks', 0) : code === 'REBUILD'
     if (isRepair && !faults.mayHaveLostData(name))
-      this.#world.fail('durable data is kept', `${name} needs a repair without damage: ${text}`)
+      this.world.fail('durable data is kept', `${name} needs a repair without damage: ${text}`)
     if (code === 'DAMAGE' && text.endsWith('from memory')) {
-      this.#world.marks.hit('damaged file written again from memory')
+      this.world.marks.hit('damaged file written again from memory')
     }
   }
 
   pending(): string | null {
-    for (const server of this.#world.deployment.members) {
+    for (const server of this.world.deployment.members) {
       if (server.isOutdated) return `${server.id} still runs with a stale data directory`
-      if (!this.#world.faults.mayHaveLostData(server.name)) continue
+      if (!this.world.faults.mayHaveLostData(server.name)) continue
       const problem = pendingRepairOf(server)
       if (problem !== null) return `${server.id} is not intact: ${problem}`
     }
@@ -143,20 +135,20 @@ export class SelfRepair implements Workload {
     const server = this.#victim
     if (server === null) return
     this.#restartsLeft = 0
-    const hasClients = this.#world.options.kind === 'members'
+    const hasClients = this.world.options.kind === 'members'
     const choice = this.#random.integer(hasClients ? 0 : 3, 4)
     if (choice < 3) yield* this.#startStaleDirectory(server)
     else if (choice === 3) yield* this.#damageMajority()
     else if (server.isActive) {
-      this.#world.tell(`the directory of ${server.id} is deleted while it runs`)
+      this.world.tell(`the directory of ${server.id} is deleted while it runs`)
       server.recordDamage()
       server.disk.wipe()
-      yield* this.#world.waitForRecovery(`the deletion of the directory of ${server.id}`)
+      yield* this.world.waitForRecovery(`the deletion of the directory of ${server.id}`)
       // Restart it, so that the checkers compare its repaired disk with its acknowledgements.
       server.crash('kill')
       server.start()
     }
-    yield* this.#world.waitForRecovery(`the loss of data on ${server.id}`)
+    yield* this.world.waitForRecovery(`the loss of data on ${server.id}`)
   }
 
   #damageFileOf(server: WorldServer, names: RegExp, how: FileDamage): string {
@@ -168,18 +160,18 @@ export class SelfRepair implements Workload {
   #interruptRebuild(server: WorldServer, { log }: RaftState): void {
     if (log.lastIndex === 0 && this.#random.chance(0.9)) return
     this.#restartsLeft -= 1
-    this.#world.later(this.#random.between(0, 10), () => {
+    this.world.later(this.#random.between(0, 10), () => {
       if (!server.isUp || server.mustRejoin) return
-      this.#world.marks.hit('server restarted while its log was rebuilt')
+      this.world.marks.hit('server restarted while its log was rebuilt')
       server.crash(this.#random.pick(['kill', 'power'] as const))
       if (this.#random.chance(0.3))
-        this.#world.tell(this.#damageFileOf(server, /^terms\.json$/, 'lost'))
+        this.world.tell(this.#damageFileOf(server, /^terms\.json$/, 'lost'))
       server.start()
     })
   }
 
   *#startStaleDirectory(server: WorldServer): Script {
-    const world = this.#world
+    const { world } = this
     const lastIndex = server.state?.log.lastIndex ?? 0
     const copy = server.disk.copy()
     world.tell(`the directory of ${server.id} is copied, with entries through ${lastIndex}`)
@@ -225,14 +217,14 @@ export class SelfRepair implements Workload {
   /** Resumes the checks of a server once it has detected that its directory is stale. */
   #resumeChecks(server: WorldServer): void {
     const replica = server.running?.host.member.replica ?? null
-    const { checkers } = this.#world
+    const { checkers } = this.world
     if (replica === null || checkers === null || !isRebuilding(replica.state)) return
     const { rebuildTerm, log } = replica.state
     const { log: saved, snapshot } = inspectDisk(server.disk)
     const kept = { entries: saved.value?.entries ?? [], snapshot: snapshot.value }
     const terms = { currentTerm: rebuildTerm, votedFor: null, rebuildTerm }
     if (!checkers.startsNewLog(server.id, { ...kept, ...terms })) {
-      this.#world.fail('durable data is kept', `${server.id} is rebuilt in an earlier term`)
+      this.world.fail('durable data is kept', `${server.id} is rebuilt in an earlier term`)
     }
     if (!server.isOutdated) return
     server.isOutdated = false
@@ -244,7 +236,7 @@ export class SelfRepair implements Workload {
 
   /** Damages a majority, checks that no server tries a repair, and then restores the files. */
   *#damageMajority(): Script {
-    const world = this.#world
+    const { world } = this
     const ids = world.checkers?.committedConfiguration().voters ?? []
     const voters = this.#random.shuffle(
       world.deployment.members.filter(({ id }) => ids.includes(id)),
@@ -275,7 +267,7 @@ export class SelfRepair implements Workload {
 
   /** Damages the header of every segment, so that only a rebuild helps. */
   #damageAllSegments(server: WorldServer): void {
-    this.#world.tell(`all segments of ${server.id} are damaged`)
+    this.world.tell(`all segments of ${server.id} are damaged`)
     server.recordDamage()
     for (const [name, file] of server.disk.files)
       if (/^segment.*log$/.test(name)) file.flipBit(0, 0)
@@ -283,7 +275,7 @@ export class SelfRepair implements Workload {
 
   /** Returns the last committed index that the server has acknowledged to the current leader. */
   #acknowledgedIndex({ id }: WorldServer): LogIndex {
-    const state = this.#world.leader?.state
+    const state = this.world.leader?.state
     if (state?.role.kind !== 'leader') return 0
     return Math.min(state.role.peers.get(id)?.matchIndex ?? 0, state.commitIndex)
   }

@@ -2,26 +2,18 @@
  * Situations in which few intact copies are left, so that one wrong repair would lose data. They
  * run after the recovery, because a concurrent random fault could destroy the last copy.
  */
-import type { Random } from 'kontiki/internal/base/random.js'
 import { damageBlock } from '../hosts/damage-files.ts'
 import type { WorldServer } from '../hosts/server.ts'
 import type { GivenParts } from '../hosts/sim-host.ts'
-import type { Script, Workload } from '../hosts/workload.ts'
-import type { HostWorld } from '../hosts/world.ts'
+import { type Script, type Workload, WorldPart } from '../hosts/workload.ts'
 import { Ledger } from '../workloads/ledger.ts'
 
-export class LastIntactCopies implements Workload {
-  readonly #world: HostWorld
-  readonly #random: Random
-
-  constructor(world: HostWorld) {
-    this.#world = world
-    this.#random = world.random.fork('last copies')
-  }
+export class LastIntactCopies extends WorldPart implements Workload {
+  readonly #random = this.world.random.fork('last copies')
 
   /** Hides a server's results from the checkers while injected damage makes them wrong. */
   parts(server: WorldServer, parts: GivenParts): GivenParts {
-    const ledger = this.#world.workload(Ledger)
+    const ledger = this.world.workload(Ledger)
     const observer: GivenParts['observer'] = {
       ...parts.observer,
       applied: (entry, outcome) => {
@@ -33,7 +25,7 @@ export class LastIntactCopies implements Workload {
   }
 
   *afterRecovery(): Script {
-    const world = this.#world
+    const { world } = this
     const ids = world.checkers?.committedConfiguration().voters ?? []
     const voters = this.#random.shuffle(world.running.filter(({ id }) => ids.includes(id)))
     if (voters.length < 3 || !world.options.faults.includes('badBlocks')) return
@@ -48,7 +40,7 @@ export class LastIntactCopies implements Workload {
 
   /** Lets one voter lag, stops all voters, and damages the end of another voter's log. */
   *#damageEndOfLog(voters: readonly WorldServer[]): Script {
-    const world = this.#world
+    const { world } = this
     const [lagging, damaged, ...others] = voters as [WorldServer, WorldServer, ...WorldServer[]]
     lagging.crash('kill')
     yield* world.wait(1000)
@@ -76,7 +68,7 @@ export class LastIntactCopies implements Workload {
 
   /** Deletes the ledgers of these servers, and lets one of them crash during its repair. */
   *#loseLedgers(ledger: Ledger, servers: readonly WorldServer[]): Script {
-    const world = this.#world
+    const { world } = this
     world.tell(`the ledgers of ${servers.map(({ id }) => id).join(', ')} are lost`)
     for (const server of servers) {
       server.crash('kill')
@@ -91,7 +83,7 @@ export class LastIntactCopies implements Workload {
 
   /** Copies a leader's undetected damage to a follower, then exposes it. One voter stays intact. */
   *#spreadHiddenDamage(ledger: Ledger, voters: readonly WorldServer[]): Script {
-    const world = this.#world
+    const { world } = this
     const [source, copy, intact] = voters as [WorldServer, WorldServer, WorldServer]
     const client = world.createClient('d4', { timeoutMs: 20_000 })
     function* addLines(): Script {
@@ -125,9 +117,9 @@ export class LastIntactCopies implements Workload {
   }
 
   *#makeLeader(server: WorldServer): Script {
-    yield* this.#world.waitUntil(() => {
+    yield* this.world.waitUntil(() => {
       if (server.state?.role.kind === 'leader') return null
-      this.#world.leader?.running?.host.member.replica?.driver.transfer(0, server.id)
+      this.world.leader?.running?.host.member.replica?.driver.transfer(0, server.id)
       return `${server.id} does not become the leader`
     }, 500)
   }

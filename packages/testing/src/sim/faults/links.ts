@@ -1,11 +1,11 @@
 /**
  * Slow links and silent connections. During the other faults, some hosts have little bandwidth.
  * After the recovery, some runs check that slowness alone causes no election: either a large write
- * over slow links, or a pause of the leader that is shorter than the election timeout.
+ * over slow links, or a pause of the leader that is shorter than the election timeout. Finally, the
+ * leader's host is suspended.
  */
 
 import { utf8Encode } from 'kontiki/internal/base/bytes.js'
-import type { Random } from 'kontiki/internal/base/random.js'
 import type { ClientCore } from 'kontiki/internal/client'
 import type { Message, Milliseconds, ServerId, Term } from 'kontiki/internal/raft'
 import {
@@ -16,10 +16,11 @@ import {
 } from 'kontiki/internal/store'
 import { checking } from '../hosts/checks.ts'
 import type { WorldServer } from '../hosts/server.ts'
-import type { Script, Workload } from '../hosts/workload.ts'
-import type { HostWorld } from '../hosts/world.ts'
+import { type Script, type Workload, WorldPart } from '../hosts/workload.ts'
 import type { Bandwidth } from '../network/uplink.ts'
 import { StoreClients } from '../workloads/store.ts'
+
+type Request = StoreCommand | StoreQuery
 
 /** Link speeds in bytes per millisecond: 1, 2 and 8 Mbit/s. */
 const speedsBytesPerMs = [125, 250, 1000]
@@ -30,20 +31,14 @@ const largeBytesMin = 100_000
 /** The time allowed for round trips and disks, in addition to the transmission time. */
 const slackMs: Milliseconds = 1000
 
-export class SlowLinks implements Workload {
-  readonly #world: HostWorld
-  readonly #random: Random
+export class SlowLinks extends WorldPart implements Workload {
+  readonly #random = this.world.random.fork('slow links')
   /** How often the large entry was sent to each follower. */
   readonly #sendCounts = new Map<ServerId, number>()
   #callCount = 0
 
-  constructor(world: HostWorld) {
-    this.#world = world
-    this.#random = world.random.fork('slow links')
-  }
-
   begin(): void {
-    const { servers, connections } = this.#world
+    const { servers, connections } = this.world
     for (const { name } of servers) {
       if (this.#random.chance(0.2)) connections.limit(name, this.#drawBandwidth())
     }
@@ -56,7 +51,7 @@ export class SlowLinks implements Workload {
   }
 
   *afterRecovery(): Script {
-    if (this.#world.deployment.members.length < 2) return
+    if (this.world.deployment.members.length < 2) return
     if (this.#random.chance(0.7)) yield* this.#writeLargeValue()
     else if (this.#random.chance(0.5)) yield* this.#pauseLeader()
     yield* this.#suspendLeader()
@@ -70,13 +65,12 @@ export class SlowLinks implements Workload {
   }
 
   *#writeLargeValue(): Script {
-    const world = this.#world
+    const { world } = this
     const options = { attemptTimeoutMs: 500, timeoutMs: Number.POSITIVE_INFINITY }
     const [writer, reader] = [world.createClient('w', options), world.createClient('r', options)]
     const { leader, followers, term } = yield* this.#awaitCommonLeader()
     // Make a small write with each client, so that both have found the leader.
-    for (const client of [writer, reader])
-      yield* this.#callAndWait('a small write', client, putOfSize(1))
+    for (const client of [writer, reader]) yield* this.#call('a small write', client, putOfSize(1))
     const bandwidth = this.#drawBandwidth()
     const hosts = ['w', leader.name, ...followers.map(({ name }) => name)]
     for (const host of hosts) world.connections.limit(host, bandwidth)
@@ -85,18 +79,16 @@ export class SlowLinks implements Workload {
     absent?.crash('kill')
     world.tell(`a value of ${bytes} bytes is written over ${JSON.stringify(bandwidth)}`)
 
-    const copyMs = bytes / bandwidth.bytesPerMs
-    const written = this.#startTimedCall(writer, putOfSize(bytes))
+    const limitMs = (1.5 * hosts.length * bytes) / bandwidth.bytesPerMs + slackMs
+    const written = this.#call('a large write', writer, putOfSize(bytes), limitMs)
     yield* world.waitUntil(() =>
       this.#sendCounts.size > 0 ? null : 'a large write does not reach the leader',
     )
     if (checking('a read overtakes a large write', !bandwidth.hasSharedQueues)) {
-      const readMs = yield* this.#callAndWait('a read', reader, smallRead)
-      this.#requireWithin('a read beside a large write', readMs, slackMs / 2)
+      yield* this.#call('a read beside a large write', reader, smallRead, slackMs / 2)
     }
-    yield* world.waitUntil(() => (written() === null ? 'a large write is not acknowledged' : null))
     checking('a large write takes only its transmission time')
-    this.#requireWithin('a large write', written() ?? 0, 1.5 * hosts.length * copyMs + slackMs)
+    yield* written
     // An earlier fault may have restarted the absent server already.
     if (absent?.isUp === false) absent.start()
     yield* world.waitForRecovery('a large write on slow links')
@@ -110,7 +102,7 @@ export class SlowLinks implements Workload {
 
   /** Pauses the leader until its connections time out, and checks that no election follows. */
   *#pauseLeader(): Script {
-    const world = this.#world
+    const { world } = this
     if (world.options.raft.adaptiveTimeoutMaxMs == null) return
     // Pause all servers first, so that their adaptive election timeouts grow.
     for (let count = 0; count < 3; count++)
@@ -133,22 +125,16 @@ export class SlowLinks implements Workload {
     if (leader.running === null || leader.state?.configuration.voters.length === 1) return
     checking('a suspended leader has no lease')
     leader.running.process.missedMs += 60_000
-    leader.running.host.client.query(
-      encodeStoreRequest(smallRead),
-      { consistency: 'lease' },
-      ({ error }) => {
-        if (error === null && followers.every(({ isPaused }) => isPaused))
-          this.#world.fail(
-            'linearizability',
-            `${leader.id} uses a lease from before its suspension`,
-          )
-      },
-    )
+    const read = encodeStoreRequest(smallRead)
+    leader.running.host.client.query(read, { consistency: 'lease' }, ({ error }) => {
+      if (error === null && followers.every(({ isPaused }) => isPaused))
+        this.world.fail('linearizability', `${leader.id} uses a lease from before its suspension`)
+    })
     yield* this.#pauseServers(followers, 20)
   }
 
   *#pauseServers(servers: readonly WorldServer[], forMs: Milliseconds): Script {
-    const world = this.#world
+    const { world } = this
     for (const server of servers) server.pause()
     yield* world.wait(forMs)
     for (const server of servers) server.unpause()
@@ -157,7 +143,7 @@ export class SlowLinks implements Workload {
 
   /** Waits until all members follow one leader, and have noticed their broken connections. */
   *#awaitCommonLeader(): Script<{ leader: WorldServer; followers: WorldServer[]; term: Term }> {
-    const world = this.#world
+    const { world } = this
     const { members } = world.deployment
     const follows = ({ state }: WorldServer): boolean =>
       state?.role.kind === 'follower' && state.role.leaderId === world.leader?.id
@@ -169,43 +155,27 @@ export class SlowLinks implements Workload {
     return { leader, followers: members.filter(follows), term: leader.state?.currentTerm ?? 0 }
   }
 
-  /** Begins a call. The returned function returns its duration, or null until it has succeeded. */
-  #startTimedCall(
-    client: ClientCore,
-    request: StoreCommand | StoreQuery,
-  ): () => Milliseconds | null {
-    const world = this.#world
+  /** Begins a call that must succeed in time. The returned script waits for its result. */
+  #call(what: string, client: ClientCore, request: Request, limitMs = Infinity): Script {
+    const { world } = this
     const began = world.now
-    let durationMs: Milliseconds | null = null
+    let pending: string | null = `${what} is not answered`
     world.workload(StoreClients)?.call(`link${++this.#callCount}`, client, request, ({ error }) => {
-      if (error === null) durationMs = world.now - began
-      else world.fail('liveness', `a call on a healthy cluster failed: ${error.message}`)
+      pending = null
+      const ms = Math.round(world.now - began)
+      if (error !== null) world.fail('liveness', `${what} failed: ${error.message}`)
+      if (ms > limitMs) world.fail('liveness', `${what} took ${ms} ms, above ${limitMs.toFixed(0)}`)
     })
-    return () => durationMs
-  }
-
-  *#callAndWait(
-    what: string,
-    client: ClientCore,
-    request: StoreCommand | StoreQuery,
-  ): Script<Milliseconds> {
-    const durationMs = this.#startTimedCall(client, request)
-    yield* this.#world.waitUntil(() => (durationMs() === null ? `${what} is not answered` : null))
-    return durationMs() ?? 0
-  }
-
-  #requireWithin(what: string, ms: Milliseconds, limitMs: Milliseconds): void {
-    if (ms <= limitMs) return
-    this.#world.fail('liveness', `${what} took ${Math.round(ms)} ms, above ${Math.round(limitMs)}`)
+    return world.waitUntil(() => pending)
   }
 
   #requireNoElectionAfter(term: Term, cause: string): void {
-    const { deployment } = this.#world
+    const { deployment } = this.world
     // A damaged member raises its term when it begins a rebuild. That is not an election.
     if (deployment.members.some(({ state }) => (state?.rebuildTerm ?? 0) > term)) return
     checking('slowness causes no election')
     if (deployment.members.every(({ state }) => (state?.currentTerm ?? 0) <= term)) return
-    this.#world.fail('liveness', `${cause} caused an election after term ${term}`)
+    this.world.fail('liveness', `${cause} caused an election after term ${term}`)
   }
 }
 

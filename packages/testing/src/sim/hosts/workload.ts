@@ -7,6 +7,7 @@ import type { ClusterProcess } from '../time/process.ts'
 import type { FileDamage } from './damage-files.ts'
 import type { WorldServer } from './server.ts'
 import type { GivenParts } from './sim-host.ts'
+import type { HostWorld } from './world.ts'
 
 /**
  * A generator for a phase of a run. It yields each simulated time at which it wants to resume, so
@@ -67,4 +68,13 @@ export interface Deployment extends Workload {
   pickDamageTarget(random: Random): WorldServer | null
   /** Called when the data directory of a server has been emptied. The server is down. */
   emptied(server: WorldServer, random: Random): void
+}
+
+/** The base class of workloads. */
+export class WorldPart {
+  protected readonly world: HostWorld
+
+  constructor(world: HostWorld) {
+    this.world = world
+  }
 }

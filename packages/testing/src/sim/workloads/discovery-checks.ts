@@ -10,8 +10,7 @@ import { Platform } from '../discovery/platform.ts'
 import { checking } from '../hosts/checks.ts'
 import type { WorldServer } from '../hosts/server.ts'
 import type { GivenParts } from '../hosts/sim-host.ts'
-import type { Workload } from '../hosts/workload.ts'
-import type { HostWorld } from '../hosts/world.ts'
+import { type Workload, WorldPart } from '../hosts/workload.ts'
 
 /**
  * The time after a fault in which a leader may miss a voter. A probe or a connection times out
@@ -19,8 +18,7 @@ import type { HostWorld } from '../hosts/world.ts'
  */
 const reconnectMs = 2 * runningMs
 
-export class DiscoveryChecks implements Workload {
-  readonly #world: HostWorld
+export class DiscoveryChecks extends WorldPart implements Workload {
   /** When each instance first learned that a cluster exists. */
   readonly #foundClusterAt = new Map<WorldServer, Milliseconds>()
   #firstCluster: { readonly clusterId: string; readonly creator: WorldServer } | null = null
@@ -28,17 +26,13 @@ export class DiscoveryChecks implements Workload {
   readonly #workingVoters = new WeakMap<Leader, ServerId[]>()
   #checkedConfiguration: Configuration | null = null
 
-  constructor(world: HostWorld) {
-    this.#world = world
-  }
-
   get #platform(): Platform {
-    return this.#world.workload(Platform) as Platform
+    return this.world.workload(Platform) as Platform
   }
 
   parts(server: WorldServer, parts: GivenParts): GivenParts {
     const { data } = parts
-    const world = this.#world
+    const { world } = this
     const meets = (): void =>
       void this.#foundClusterAt.set(server, this.#foundClusterAt.get(server) ?? world.now)
     const settle = (record: ClusterRecord): void => {
@@ -60,12 +54,12 @@ export class DiscoveryChecks implements Workload {
     const { voters } = configuration
     const lost = this.#workingVoters.get(role)?.find((id) => !voters.includes(id))
     if (lost)
-      this.#world.fail('seats are kept', `${server.id} takes the vote of ${lost}, which works`)
+      this.world.fail('seats are kept', `${server.id} takes the vote of ${lost}, which works`)
     const working = voters.filter((id) => this.works(id, server, role))
     this.#workingVoters.set(role, working)
     checking(
       'a working voter keeps its vote during faults',
-      working.length > 1 && !this.#world.isHealed,
+      working.length > 1 && !this.world.isHealed,
     )
     if (configuration === this.#checkedConfiguration) return
     if (state.configurations.newestIndex < role.firstIndexOfTerm) return
@@ -75,7 +69,7 @@ export class DiscoveryChecks implements Workload {
 
   /** Whether a voter has answered its leader in time, or no fault has kept it from answering. */
   works(id: ServerId, leader: WorldServer, { peers }: Leader): boolean {
-    const { faults, now } = this.#world
+    const { faults, now } = this.world
     if (faults.has(id, 'leaving', now - reconnectMs)) return false
     const isExpendable = faults.has(id, 'leaving', 0) || faults.has(id, 'displaced', 0)
     const limitMs = isExpendable
@@ -88,7 +82,7 @@ export class DiscoveryChecks implements Workload {
 
   /** Checks for a second cluster. Called before an instance stores its cluster id. */
   settles(server: WorldServer, { clusterId, founders }: ClusterRecord): void {
-    const world = this.#world
+    const { world } = this
     if (this.#firstCluster === null) {
       this.#firstCluster = { clusterId, creator: server }
       world.clusterId = clusterId
@@ -112,7 +106,7 @@ export class DiscoveryChecks implements Workload {
 
   /** Checks a configuration that a leader has just appended. */
   #checkChange(leader: WorldServer, { voters, votersOld }: Configuration): void {
-    const world = this.#world
+    const { world } = this
     const fail = (what: string): void => world.fail('seats are kept', `${leader.id} ${what}`)
     const { sizeMax } = this.#platform
     checking('a leader keeps the number of voters')

@@ -50,10 +50,7 @@ export class Ledger implements Workload {
   /** The prefix that routes a request to the ledger; empty if the servers have no store. */
   readonly #prefix: Uint8Array
   /** For each executed serial number: its position from 1, and the version that executed it. */
-  readonly #executionsBySerial = new Map<
-    number,
-    { readonly place: number; readonly version: number }
-  >()
+  readonly #executionsBySerial = new Map<number, { place: number; version: number }>()
   /** Whether the run has an upgrade whose new version has not executed a command yet. */
   #awaitsNewVersion: boolean
   readonly #reportedAsNotApplied: number[] = []
@@ -153,14 +150,9 @@ export class Ledger implements Workload {
     const files = this.filesOf(leader)
     files.storageFault = this.#random.pick(['full', 'hung'] as const)
     world.tell(`the ledger of ${leader.id} is ${files.storageFault}`)
-    const command = concatBytes([this.#prefix, bytesOfNumber(++this.#lastSerial)])
-    let isAnswered = false
-    world.createClient('d3', { timeoutMs: 20_000 }).request(command, {}, ({ error }) => {
-      isAnswered = true
-      if (error === null) world.marks.hit('leader with a stalled state machine replaced')
-      else world.fail('liveness', `the ledger of ${leader.id} stops all members: ${error.message}`)
-    })
-    yield* world.waitUntil(() => (isAnswered ? null : 'a command is unanswered'))
+    const { error } = yield* this.addLine(world.createClient('d3', { timeoutMs: 20_000 }))
+    if (error === null) world.marks.hit('leader with a stalled state machine replaced')
+    else world.fail('liveness', `the ledger of ${leader.id} stops all members: ${error.message}`)
     files.storageFault = null
     yield* world.waitForRecovery('a stalled ledger')
   }
@@ -171,12 +163,12 @@ export class Ledger implements Workload {
   }
 
   /** Sends one command, and waits until it succeeds or fails. */
-  *addLine(client: ClientCore): Script {
-    let isAnswered = false
-    client.request(concatBytes([this.#prefix, bytesOfNumber(++this.#lastSerial)]), {}, () => {
-      isAnswered = true
-    })
-    yield* this.#world.waitUntil(() => (isAnswered ? null : 'a command is unanswered'))
+  *addLine(client: ClientCore): Script<RequestResult> {
+    const results: RequestResult[] = []
+    const command = concatBytes([this.#prefix, bytesOfNumber(++this.#lastSerial)])
+    client.request(command, {}, (result) => results.push(result))
+    yield* this.#world.waitUntil(() => (results.length > 0 ? null : 'a command is unanswered'))
+    return results[0] as RequestResult
   }
 
   filesOf(server: WorldServer): LedgerFiles {

@@ -213,18 +213,15 @@ export class Operator implements Deployment {
       this.#world.later(delayMs, () => this.restart(server))
     }
     const deadline = this.#world.now + joinTimeoutMs
-    this.#pursueGoal(
-      { kind: 'add', id, address, votes: true },
-      () => {},
-      () => {
-        // The join can hang if the name was in use, or the members expect the old incarnation.
-        if (this.#world.now > deadline && !server.mustRejoin) {
-          server.mustRejoin = true
-          this.#timedOutJoiners.add(server)
-        }
-        return server.mustRejoin
-      },
-    )
+    const givesUp = (): boolean => {
+      // The join can hang if the name was in use, or the members expect the old incarnation.
+      if (this.#world.now > deadline && !server.mustRejoin) {
+        server.mustRejoin = true
+        this.#timedOutJoiners.add(server)
+      }
+      return server.mustRejoin
+    }
+    this.#pursueGoal({ kind: 'add', id, address, votes: true }, () => {}, givesUp)
   }
 
   /** Asks to add a member with an invalid name or address. The leader must refuse. */
@@ -246,30 +243,21 @@ export class Operator implements Deployment {
   #pursueGoal(goal: MembershipGoal, done: () => void, givesUp: () => boolean = () => false): void {
     this.isBusy = true
     this.#world.tell(`the operator begins: ${JSON.stringify(goal)}`)
-    const end = (): void => {
-      this.isBusy = false
-      this.#world.tell(`the operator is done: ${JSON.stringify(goal)}`)
-      done()
-    }
-    this.#stepTowardGoal(goal, end, () => {
-      if (givesUp()) this.isBusy = false
-      return !this.isBusy
-    })
-  }
-
-  #stepTowardGoal(goal: MembershipGoal, done: () => void, givesUp: () => boolean): void {
     const again = (): void => {
-      if (givesUp()) return
-      this.#world.later(pollEveryMs, () => this.#stepTowardGoal(goal, done, givesUp))
+      if (givesUp()) this.isBusy = false
+      else this.#world.later(pollEveryMs, () => this.#callAdmin({ kind: 'members' }, takeStep))
     }
-    this.#callAdmin({ kind: 'members' }, (view) => {
-      if (view?.kind !== 'members') return again()
-      const step = nextMembershipStep(goal, view, false)
-      if (step.kind === 'done') done()
-      else if (step.kind === 'change') this.#callAdmin(step.question, again)
-      else if (step.kind === 'transfer') this.#callAdmin({ kind: 'transfer', to: step.to }, again)
-      else again()
-    })
+    const takeStep = (view: AdminAnswer | null): void => {
+      const step = view?.kind === 'members' ? nextMembershipStep(goal, view, false) : null
+      if (step?.kind === 'change') this.#callAdmin(step.question, again)
+      else if (step?.kind === 'transfer') this.#callAdmin({ kind: 'transfer', to: step.to }, again)
+      else if (step?.kind === 'done') {
+        this.isBusy = false
+        this.#world.tell(`the operator is done: ${JSON.stringify(goal)}`)
+        done()
+      } else again()
+    }
+    this.#callAdmin({ kind: 'members' }, takeStep)
   }
 
   #callAdmin(question: AdminQuestion, then: (answer: AdminAnswer | null) => void): void {

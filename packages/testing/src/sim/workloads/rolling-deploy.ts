@@ -3,18 +3,11 @@
  * one, and stops the old instance as soon as the new one is ready.
  */
 import { Platform } from '../discovery/platform.ts'
-import type { Script, Workload } from '../hosts/workload.ts'
-import type { HostWorld } from '../hosts/world.ts'
+import { type Script, type Workload, WorldPart } from '../hosts/workload.ts'
 
-export class RollingDeploy implements Workload {
-  readonly #world: HostWorld
-
-  constructor(world: HostWorld) {
-    this.#world = world
-  }
-
+export class RollingDeploy extends WorldPart implements Workload {
   *afterRecovery(): Script {
-    const world = this.#world
+    const { world } = this
     const platform = world.workload(Platform) as Platform
     const old = [...platform.members]
     const surplus = old.splice(platform.size)

@@ -4,7 +4,6 @@
  */
 
 import { utf8Encode } from 'kontiki/internal/base/bytes.js'
-import type { Random } from 'kontiki/internal/base/random.js'
 import type { ClientCore, RequestResult } from 'kontiki/internal/client'
 import type { LogIndex, Milliseconds } from 'kontiki/internal/raft'
 import {
@@ -15,31 +14,24 @@ import {
   type StoreQuery,
 } from 'kontiki/internal/store'
 import { checking } from '../hosts/checks.ts'
-import type { Workload } from '../hosts/workload.ts'
-import type { HostWorld } from '../hosts/world.ts'
+import { type Workload, WorldPart } from '../hosts/workload.ts'
 import { HistoryRecorder } from '../world/client-observers.ts'
 import { ClientStoreView } from '../world/sim-client.ts'
 
-export class StoreClients implements Workload {
-  readonly #world: HostWorld
-  readonly #random: Random
+export class StoreClients extends WorldPart implements Workload {
+  readonly #random = this.world.random.fork('store')
   readonly #history = new HistoryRecorder()
   readonly #seenStore = new ClientStoreView()
   readonly #acknowledgedWrites: { readonly askedAt: Milliseconds; readonly index: LogIndex }[] = []
 
-  constructor(world: HostWorld) {
-    this.#world = world
-    this.#random = world.random.fork('store')
-  }
-
   begin(): void {
     // Operations without a timeout have known outcomes, which keeps the history easy to check.
     const options = { timeoutMs: Number.POSITIVE_INFINITY }
-    for (const name of ['c1', 'c2']) this.#runClient(name, this.#world.createClient(name, options))
+    for (const name of ['c1', 'c2']) this.#runClient(name, this.world.createClient(name, options))
   }
 
   pending(): string | null {
-    const { deployment, recoveringSince } = this.#world
+    const { deployment, recoveringSince } = this.world
     const write = this.#acknowledgedWrites.find(({ askedAt }) => askedAt >= recoveringSince)
     if (write === undefined) return 'no write is acknowledged'
     const behind = deployment.members.find(({ state }) => (state?.lastApplied ?? 0) < write.index)
@@ -48,8 +40,8 @@ export class StoreClients implements Workload {
 
   check(): void {
     checking('the store is linearizable')
-    this.#history.check(this.#world, null)
-    this.#world.marks.hit('history of the store checked on hosts')
+    this.#history.check(this.world, null)
+    this.world.marks.hit('history of the store checked on hosts')
   }
 
   /** Sends a request, and records it in the history. */
@@ -59,7 +51,7 @@ export class StoreClients implements Workload {
     request: StoreCommand | StoreQuery,
     then: (result: RequestResult) => void,
   ): void {
-    const world = this.#world
+    const { world } = this
     const askedAt = world.now
     const where = (): string => `${world.now.toFixed(3)} ms`
     const recorded = this.#history.call(name, request, where())
@@ -77,7 +69,7 @@ export class StoreClients implements Workload {
   }
 
   #runClient(name: string, client: ClientCore): void {
-    const world = this.#world
+    const { world } = this
     const pauseMaxMs = world.options.kind === 'members' ? 150 : 700
     this.call(name, client, this.#drawRequest(), () => {
       world.later(this.#random.between(10, pauseMaxMs), () => this.#runClient(name, client))

@@ -11,7 +11,6 @@ import {
   noBoot,
   type ServerConnection,
   type ServerIdentity,
-  type Welcome,
 } from 'kontiki/internal/ports'
 import {
   emptyConfiguration,
@@ -45,11 +44,9 @@ export class UnauthenticatedPeer implements Workload {
     this.#random = world.random.fork('stranger')
     this.#process = new ClusterProcess(world, 'stranger', 1)
     const dialled = (hello: Hello): never => {
-      world.fail(
-        'strangers stay outside',
-        `${hello.from.serverId} connects to an unauthenticated peer: ${hello.to}`,
-      )
-      throw new Error('a server has connected to an unauthenticated peer')
+      const what = `${hello.from.serverId} connects to an unauthenticated peer: ${hello.to}`
+      world.fail('strangers stay outside', what)
+      throw new Error(what)
     }
     const clients = (): { frame(): void; closed(): void } => ({ frame() {}, closed() {} })
     const listener = world.lines.listener('stranger', (_, hello) => dialled(hello), clients)
@@ -119,7 +116,8 @@ export class UnauthenticatedPeer implements Workload {
         const applies = mustRefuse && server.running === running
         if (checking('an unauthenticated peer is refused', applies) && answer?.kind === 'welcome')
           this.#world.fail('strangers stay outside', `${name} accepts ${JSON.stringify(from)}`)
-        this.#handleHandshakeAnswer(connection, answer?.kind ?? null, from.serverId, server.id)
+        if (answer?.kind === 'refusal') this.#world.marks.hit('stranger refused')
+        if (answer?.kind === 'welcome') this.#sendForgeries(connection, from.serverId, server.id)
       },
       frame: () => {},
       closed: () => {},
@@ -150,14 +148,7 @@ export class UnauthenticatedPeer implements Workload {
     }
   }
 
-  #handleHandshakeAnswer(
-    connection: ServerConnection,
-    answer: Welcome['kind'] | 'refusal' | null,
-    from: ServerId,
-    to: ServerId,
-  ): void {
-    if (answer === 'refusal') this.#world.marks.hit('stranger refused')
-    if (answer !== 'welcome') return
+  #sendForgeries(connection: ServerConnection, from: ServerId, to: ServerId): void {
     this.#world.tell(`${to} accepts an unauthenticated peer as ${from}`)
     if (!this.#isBootstrapped) {
       this.#world.marks.hit('stranger accepted while the cluster was created')
@@ -172,38 +163,20 @@ export class UnauthenticatedPeer implements Workload {
   #drawMessage(from: ServerId, to: ServerId): Message {
     const random = this.#random
     const state = this.#world.server(to)?.state ?? null
-    const term = (state?.currentTerm ?? 0) + random.pick([0, 1, 5, 2 ** 20, 2 ** 32])
-    const requestId = random.integer(1, 1e6)
-    const lastIndex = state?.log.lastIndex ?? 0
-    const lastTerm = state?.log.lastTerm ?? 0
+    const term = (state?.currentTerm ?? 0) + random.pick([0, 1, 5, 2 ** 20, 2 ** 32]) || 1
+    const header = { from, to, term, requestId: random.integer(1, 1e6) }
+    const { lastIndex = 0, lastTerm = 0 } = state?.log ?? {}
     if (random.chance(0.3)) {
-      return {
-        kind: 'requestVoteRequest',
-        from,
-        to,
-        term: Math.max(1, term),
-        lastLogIndex: lastIndex,
-        lastLogTerm: lastTerm,
-        requestId,
-        isTransfer: random.chance(0.5),
-      }
+      const last = { lastLogIndex: lastIndex, lastLogTerm: lastTerm }
+      return { kind: 'requestVoteRequest', ...header, ...last, isTransfer: random.chance(0.5) }
     }
-    const invented = entry(
-      lastIndex + 1,
-      Math.max(1, term),
-      'command',
-      Uint8Array.of(0, 0, 0, 0, 9),
-    )
     return {
       kind: 'appendEntriesRequest',
-      from,
-      to,
-      term: Math.max(1, term),
+      ...header,
       prevLogIndex: lastIndex,
       prevLogTerm: lastTerm,
-      entries: [invented],
+      entries: [entry(lastIndex + 1, term, 'command', Uint8Array.of(0, 0, 0, 0, 9))],
       leaderCommit: random.pick([0, lastIndex + 1]),
-      requestId,
     }
   }
 }

@@ -3,29 +3,21 @@
  * Version 2 must not become active while a member runs version 1, and must be active in the end.
  */
 
-import type { Random } from 'kontiki/internal/base/random.js'
 import type { HostPlan } from 'kontiki/internal/host'
 import { type ServerId, serversOf } from 'kontiki/internal/raft'
 import { checking } from '../hosts/checks.ts'
 import type { WorldServer } from '../hosts/server.ts'
-import type { Workload } from '../hosts/workload.ts'
-import type { HostWorld } from '../hosts/world.ts'
+import { type Workload, WorldPart } from '../hosts/workload.ts'
 import { activeVersion } from './ledger.ts'
 
-export class Upgrade implements Workload {
-  readonly #world: HostWorld
-  readonly #random: Random
+export class Upgrade extends WorldPart implements Workload {
+  readonly #random = this.world.random.fork('upgrade')
   /** The members when the upgrade began; null before the upgrade. */
   #membersBeforeUpgrade: readonly ServerId[] | null = null
   #isNewVersionActive = false
 
-  constructor(world: HostWorld) {
-    this.#world = world
-    this.#random = world.random.fork('upgrade')
-  }
-
   begin(): void {
-    const world = this.#world
+    const { world } = this
     world.later(this.#random.between(0, world.options.safetyMs / 2), () => this.#restartNext())
   }
 
@@ -35,10 +27,10 @@ export class Upgrade implements Workload {
   }
 
   afterTurn(server: WorldServer): void {
-    if (this.#isNewVersionActive || server.version < 2 || activeVersion(this.#world, server) < 2)
+    if (this.#isNewVersionActive || server.version < 2 || activeVersion(this.world, server) < 2)
       return
     this.#isNewVersionActive = true
-    const world = this.#world
+    const { world } = this
     world.marks.hit('new version activated after a rolling upgrade')
     // An instance that was no member yet may still run version 1, and must then stop.
     for (const one of world.servers)
@@ -53,22 +45,22 @@ export class Upgrade implements Workload {
   }
 
   pending(): string | null {
-    const old = this.#world.deployment.members.find(
-      (server) => activeVersion(this.#world, server) < 2,
+    const old = this.world.deployment.members.find(
+      (server) => activeVersion(this.world, server) < 2,
     )
     return old === undefined ? null : `version 2 is not active on ${old.id}`
   }
 
   #members(): readonly ServerId[] {
-    const { checkers } = this.#world
+    const { checkers } = this.world
     return checkers === null ? [] : serversOf(checkers.committedConfiguration())
   }
 
   #restartNext(): void {
-    const world = this.#world
+    const { world } = this
     const { running, deployment } = world
     // Start only after version 1 is active: the first activation ignores members that are down.
-    if (running.some((server) => activeVersion(this.#world, server) === 1))
+    if (running.some((server) => activeVersion(this.world, server) === 1))
       this.#membersBeforeUpgrade ??= this.#members()
     const old = running.filter(({ version, isActive }) => version === 1 && isActive)
     const wait = (): void => world.later(this.#random.between(50, 1000), () => this.#restartNext())
