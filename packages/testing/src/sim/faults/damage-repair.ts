@@ -113,8 +113,10 @@ export class SelfRepair extends WorldPart implements Workload {
   /** Fails on a repair without injected damage, which would hide a bug of the storage. */
   warned({ name }: WorldServer, code: string, text: string): void {
     const { faults } = this.world
-    const isRepair = code === 'DAMAGE' ? !faults.has(name, 'failingDisks', 0) : code === 'REBUILD'
-    if (isRepair && !faults.mayHaveLostData(name))
+    // An unreadable file is written again, and a full disk makes a snapshot replace the old state.
+    const cause = code === 'DAMAGE' ? 'failingDisks' : text.includes('ENOSPC') ? 'fullDisks' : ''
+    const hasCause = faults.mayHaveLostData(name) || faults.has(name, cause, 0)
+    if ((code === 'DAMAGE' || code === 'REBUILD') && !hasCause)
       this.world.fail('durable data is kept', `${name} needs a repair without damage: ${text}`)
     if (code === 'DAMAGE' && text.endsWith('from memory')) {
       this.world.marks.hit('damaged file written again from memory')
