@@ -1,5 +1,6 @@
 /** Executes range reads (with limits, filters and sorting), and evaluates conditions on keys. */
 import { compareBytes } from '../base/bytes.ts'
+import { defineLimit } from '../base/limits.ts'
 import { type Pace, type Steps, workOfBytes } from '../base/steps.ts'
 import type { KeySpace } from './key-space.ts'
 import type { Address, Records } from './records.ts'
@@ -17,10 +18,10 @@ export interface View {
 }
 
 /** A page has at most this many bytes of keys and values, or only one key. */
-const pageBytesMax = 1024 * 1024
+const pageBytesMax = defineLimit('store.pageBytesMax', 1024 * 1024, 64)
 
 /** A page has at most this many keys. So it fits into a message, and is decoded quickly. */
-const pageKeysMax = 10_000
+const pageKeysMax = defineLimit('store.pageKeysMax', 10_000, 2)
 
 /** Reads a range. `revision` is the store's revision, including this request's earlier changes. */
 export function* readRange(
@@ -79,12 +80,12 @@ export function* readPage(
   { space, revision, pace }: View,
   request: PageRequest,
 ): Steps<RangeResult<Selection>> {
-  const wanted = Math.min(request.limit || Infinity, pageKeysMax)
+  const wanted = Math.min(request.limit || Infinity, pageKeysMax())
   const entries = new Selection(request.keysOnly)
   let more = false
   const visit = (address: Address): boolean => {
     entries.add(space.records, address)
-    more = entries.length > wanted || (entries.length > 1 && entries.bytes > pageBytesMax)
+    more = entries.length > wanted || (entries.length > 1 && entries.bytes > pageBytesMax())
     if (more) entries.removeLast()
     return !more
   }

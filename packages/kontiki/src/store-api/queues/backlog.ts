@@ -183,7 +183,13 @@ export class Backlog {
     const prefix = keys.of('workers')
     const nameOf = (key: Uint8Array): string => textOf(key.subarray(prefix.length))
     const isWorker = ({ key }: KeyValue): boolean => commonLength(key, prefix) === prefix.length
-    const { entries, revision } = await readPage(connection, keys.control, null, 0, { signal })
+    let page = await readPage(connection, keys.control, null, 0, { signal })
+    // Later pages can be newer. The watch starts after the first, and so repeats their changes.
+    const [entries, revision] = [[...page.entries], page.revision]
+    while (page.more) {
+      page = await readPage(connection, keys.control, entries.at(-1)?.key ?? null, 0, { signal })
+      entries.push(...page.entries)
+    }
     for (const entry of entries) this.#checkLayout(entry)
     const workers = new Map(entries.filter(isWorker).map((one) => [nameOf(one.key), one]))
     this.#keyRevision = workers.get(this.#worker)?.modRevision ?? 0
