@@ -40,16 +40,14 @@ async function measure(thread: boolean, durationMs: number): Promise<Row[]> {
   }
 }
 
-function rowOf(what: string, puts: readonly Puts[]): Row & Record<`p${number}Ms`, number> {
+function rowOf(what: string, puts: readonly Puts[]): Row {
   const times = puts.flatMap(({ latenciesMs }) => latenciesMs).sort((a, b) => a - b)
   const at = (share: number): number => times[Math.floor(share * times.length)] ?? Number.NaN
   return {
     what,
     unit: 'mean ms',
     value: times.reduce((sum, time) => sum + time, 0) / times.length,
-    p50Ms: at(0.5),
-    p99Ms: at(0.99),
-    p999Ms: at(0.999),
+    latency: { p50Ms: at(0.5), p99Ms: at(0.99), p999Ms: at(0.999) },
     failed: puts.reduce((sum, { failed }) => sum + failed, 0),
   }
 }
