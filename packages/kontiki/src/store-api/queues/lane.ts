@@ -6,6 +6,7 @@
 import { latin1Decode, latin1Encode } from '../../base/bytes.ts'
 import { crc32 } from '../../base/crc32.ts'
 import { defineLimit, type Limit } from '../../base/limits.ts'
+import { partitionPoint } from '../../base/partition-point.ts'
 import type { KeyValue, RangeResult } from '../../store/index.ts'
 import { isDelayedLane, type QueueKeys } from './layout.ts'
 
@@ -80,7 +81,7 @@ export class Lane {
       this.#missedChanges?.push({ ...change, key: latin1Encode(key) })
       return
     }
-    const at = this.#positionOf(key)
+    const at = partitionPoint(candidates, (one) => one.key < key)
     if (candidates[at]?.key === key) candidates.splice(at, 1)
     if (change.createRevision !== 0) candidates.splice(at, 0, this.#candidateOf(change))
     if (candidates.length > 2 * pageSize() && this.#missedChanges === null) {
@@ -94,15 +95,5 @@ export class Lane {
     const dueMs = isDelayedLane(lane) ? time / 1000 : -Infinity
     const hash = hashOf(key)
     return { key: latin1Decode(key), revision: modRevision, id, dueMs, hash, skippedAtMs: null }
-  }
-
-  #positionOf(key: string): number {
-    let [low, high] = [0, this.candidates.length]
-    while (low < high) {
-      const middle = (low + high) >>> 1
-      if ((this.candidates[middle] as Candidate).key < key) low = middle + 1
-      else high = middle
-    }
-    return low
   }
 }
