@@ -73,7 +73,7 @@ export type WatchMessage<Changes = readonly Change[]> =
 const searchingMessage = { kind: 'searching' } as const
 
 /** How many changes one call of `take` examines: about a millisecond. */
-export const examinedChangesMax: Limit = defineLimit('watch.examinedChangesMax', 10_000, 1000)
+export const examinedChangesMax: Limit = defineLimit('watch.examinedChangesMax', 10_000, 3)
 
 /** The value of `#nextRevision` while a watch has nothing to report. */
 const upToDateRevision = Infinity
