@@ -310,4 +310,12 @@ export const mutantsOfSnapshots = [
     bug: 'a server that restores a snapshot has another digest than the others',
     overrides: { workload: 'sessions' },
   },
+  {
+    name: 'snapshot-block-at-wrong-offset',
+    file: 'packages/kontiki/src/storage/snapshot-reader.ts',
+    replace: 'copyWithin(block * ',
+    by: 'copyWithin((first + block) * ',
+    bug: 'a snapshot that needs several reads is restored with checksums in its content',
+    overrides: { members: true },
+  },
 ]

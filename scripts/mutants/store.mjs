@@ -645,4 +645,12 @@ export const mutantsOfPrograms = [
     bug: 'after a restore, a job stays running until its old worker stops',
     tests: ['packages/testing/test/queue-workers.test.ts'],
   },
+  {
+    name: 'queue-reads-one-page',
+    file: storeApi('queues/lane'),
+    replace: '= more ?',
+    by: '= false ?',
+    bug: 'a worker never sees the waiting jobs after its first page',
+    overrides: ofPrograms,
+  },
 ]
