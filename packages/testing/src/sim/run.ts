@@ -45,9 +45,7 @@ export interface RunResult extends RunCounts {
   readonly options: RunOptions
   readonly failure: Failure | null
   readonly marks: Marks
-  /**
-   * How long the healed majority took to recover; null if it did not, or if that phase did not run.
-   */
+  /** How long the healed majority took to recover; null after a failure or without that phase. */
   readonly healedMs: Milliseconds | null
   /** A hash of all events: equal for equal runs, different for different ones. */
   readonly fingerprint: string
@@ -102,9 +100,7 @@ function runWorlds(...[seed, overrides, sink]: Required<Parameters<typeof runSee
     return hosts
   })
   const hostRuns = [members, discovery, onDisk].filter((run) => run != null)
-  const sum = (of: (run: HostWorld) => number): number => {
-    return hostRuns.reduce((total, run) => total + of(run), 0)
-  }
+  const sum = (of: (run: HostWorld) => number) => hostRuns.reduce((all, run) => all + of(run), 0)
 
   const { network, connections, shortRequests, observer, marks } = world
   for (let count = connections.broken; count > 0; count--) marks.hit('connection broke')
@@ -281,7 +277,9 @@ type AppendInterval = Interval<CommandLogInput, CommandLogOutput>
 
 export function checkHistory(world: World): void {
   const { proposals, committed } = world.workload
-  const intervals: AppendInterval[] = proposals.filter(mayHaveHappened).map(intervalOf)
+  // The workload has already checked that refused and lost proposals had no effect.
+  const possible = proposals.filter(({ status }) => status !== 'refused' && status !== 'lost')
+  const intervals = possible.map(intervalOf)
   const commands = committed.filter((proposal) => proposal !== null).map(commandNameOf)
   intervals.push({
     process: 'reader',
@@ -293,14 +291,6 @@ export function checkHistory(world: World): void {
   const result = check(commandLogModel('growing'), historyFromIntervals(intervals))
   if (result.verdict === 'ok') return
   world.fail('linearizability', `the history of ${proposals.length} proposals is ${result.verdict}`)
-}
-
-/**
- * Whether a proposal may have had an effect. Refused and lost proposals had none, which the
- * workload has already checked.
- */
-function mayHaveHappened({ status }: Proposal): boolean {
-  return status !== 'refused' && status !== 'lost'
 }
 
 function intervalOf(proposal: Proposal): AppendInterval {
