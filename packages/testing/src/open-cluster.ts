@@ -49,6 +49,11 @@ export function openCluster<Commands, Queries>(
   servers: number,
   settings: MachineClusterSettings<Commands, Queries>,
 ): MachineCluster<Commands, Queries>
+/** Creates a simulated cluster with the store, whose clients also have the calls of `machines`. */
+export function openCluster<Machines extends SimulatedMachines>(
+  servers: number,
+  settings: StoreClusterSettings & StoreMachinesSettings<Machines>,
+): StoreCluster<WithMachines<Machines>>
 /**
  * Creates a simulated cluster with the store, to test programs that use it. With `machines`, its
  * clients also have the calls of these state machines and databases.
@@ -63,11 +68,6 @@ export function openCluster<Commands, Queries>(
  * await cluster.close()
  * ```
  */
-export function openCluster<Machines extends SimulatedMachines>(
-  servers: number,
-  settings: StoreClusterSettings & StoreMachinesSettings<Machines>,
-): StoreCluster<WithMachines<Machines>>
-/** Creates a simulated cluster with the store, and no additional state machines. */
 export function openCluster(servers: number, settings: StoreClusterSettings): StoreCluster
 /**
  * Creates a simulated cluster with a SQLite database in temporary files.

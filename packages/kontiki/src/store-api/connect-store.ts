@@ -58,7 +58,6 @@ export type ConnectedStoreSettings<Value = unknown> = Omit<
 export function connectStore<Value = unknown, Machines extends StoreMachines = StoreMachines>(
   settings: ConnectedStoreSettings<Value> & { readonly machines: Machines },
 ): Store<Value> & WithMachines<Machines>
-/** Connects to a store, without the calls of additional state machines. */
 export function connectStore<Value = unknown>(settings: ConnectedStoreSettings<Value>): Store<Value>
 export function connectStore<Value = unknown>(given: ConnectedStoreSettings<Value>): Store<Value> {
   const settings = parseSettings('connectStore', given)
