@@ -48,9 +48,7 @@ function newer(source, target) {
 function removeOrphans(output, path = '') {
   for (const item of readdirSync(join(output, path), { withFileTypes: true })) {
     const compiled = join(path, item.name)
-    const source = item.isDirectory()
-      ? compiled
-      : compiled.replace(/(\.d\.c?ts|\.js)(\.map)?$/, '.ts')
+    const source = item.isDirectory() ? compiled : compiled.replace(/(\.d\.c?ts|\.js)$/, '.ts')
     if (compiled === join('wire', 'generated') || item.name.startsWith('.')) continue
     if (compiled === commonJsFolder) continue
     if (!existsSync(join(output, '../src', source))) {
@@ -119,10 +117,7 @@ const timers = {
   'node:perf_hooks': /(?<![.\w#])performance(?=\.)/g,
 }
 
-/**
- * Adds imports of the real timers, because a member would hang in a test with fake ones. The
- * imports go to the end of a file, so that its source map stays right.
- */
+/** Adds imports of the real timers, because a member would hang in a test with fake ones. */
 function bindRealTimers(dist) {
   for (const name of readdirSync(dist, { recursive: true })) {
     if (!name.endsWith('.js')) continue
@@ -135,9 +130,7 @@ function bindRealTimers(dist) {
       const names = [...new Set(code.match(pattern))].filter((one) => !bound.includes(one))
       return names.length === 0 ? [] : [`import { ${names.join(', ')} } from '${module}';\n`]
     })
-    if (imports.length === 0) continue
-    const end = text.search(/\/\/# sourceMappingURL.*\s*$|$/)
-    writeFileSync(join(dist, name), text.slice(0, end) + imports.join('') + text.slice(end))
+    if (imports.length > 0) writeFileSync(join(dist, name), text + imports.join(''))
   }
 }
 
