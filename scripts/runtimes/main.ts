@@ -97,7 +97,7 @@ function print(...cells: string[]): void {
   )
 }
 
-const packed = npm(root, `pack --pack-destination "${folder}"`).split('\n').at(-1) ?? ''
+const [packed = ''] = npm(root, `run -s pack -- --pack-destination "${folder}"`).split('\n')
 print('runtime', 'version', ...checks)
 for (const name of chosen(allRuntimes)) {
   const [version, results] = await rowOf(name, join(folder, packed))

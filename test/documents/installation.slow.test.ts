@@ -101,6 +101,26 @@ test.each([
   timeoutMs,
 )
 
+test.each([
+  ['npm', ['install']],
+  ['pnpm', ['add', '--store-dir', join(folder, 'store')]],
+  ['yarn', ['add', '--cache-folder', join(folder, 'cache')]],
+])(
+  '%s installs the one file of the README without a warning',
+  async (installer, args) => {
+    const cwd = mkdtempSync(join(folder, 'project-'))
+    writeFileSync(join(cwd, 'package.json'), '{ "private": true }')
+    const [file = ''] = /kontiki-[\d.]+tgz/.exec(readText('README.md')) ?? []
+    const ended = await promisify(execFile)(installer, [...args, join(folder, file)], { cwd, env })
+    const warnings = `${ended.stdout}\n${ended.stderr}`.match(/.*\bwarn(ing)?\b.*/gi) ?? []
+    // These concern the host's settings, its network, and the installer's own code.
+    const unrelated = /Unknown \w+ config|took \d+ms|download average speed|trace-deprecation/
+    expect(warnings.filter((line) => !unrelated.test(line))).toEqual([])
+    await runQuickStart(cwd)
+  },
+  timeoutMs,
+)
+
 async function runQuickStart(project: string): Promise<void> {
   const [, code = ''] = /```js\n(.*?)```/s.exec(readText('README.md')) ?? []
   writeFileSync(join(project, 'app.mjs'), code)

@@ -1,7 +1,7 @@
 /**
  * The package as users install it: the content of the tarball, the examples in its documents, and
- * the types as the compiler of another project resolves them. The tests need no network: they link
- * the dependencies from this repository.
+ * the types as the compiler of another project resolves them. The tests link the dependencies from
+ * this repository. publint and attw come from linters/package.json, and are installed at first use.
  */
 
 import { execFile, execFileSync } from 'node:child_process'
@@ -30,14 +30,13 @@ import { withoutTypes } from './without-types.ts'
 
 const run = promisify(execFile)
 
-/** The packed packages, by their folders. */
-const published = {
-  '.': 'kontiki',
-  './packages/grpc': '@kontiki/grpc',
-  './packages/server/alias': '@kontiki/server',
-  './packages/sqlite/alias': '@kontiki/sqlite',
-  './packages/testing/alias': '@kontiki/testing',
-}
+const published = [
+  'kontiki',
+  '@kontiki/grpc',
+  '@kontiki/server',
+  '@kontiki/sqlite',
+  '@kontiki/testing',
+]
 
 let folder: string
 let modules: string
@@ -55,6 +54,25 @@ interface Entry {
 
 function manifest(name: string): Manifest {
   return JSON.parse(readFileSync(join(modules, name, 'package.json'), 'utf8')) as Manifest
+}
+
+function tarballOf(name: string): string {
+  const { version } = JSON.parse(readText('package.json'))
+  return join(folder, `${name.replace('@kontiki/', 'kontiki-')}-${version}.tgz`)
+}
+
+function textOf(name: string, path: string): string {
+  return readFileSync(join(modules, name, path), 'utf8')
+}
+
+async function expectNoFindings(linter: string, ...args: string[]): Promise<void> {
+  const cwd = join(import.meta.dirname, 'linters')
+  if (!existsSync(join(cwd, 'node_modules/.package-lock.json'))) {
+    await run('npm', ['ci', '--ignore-scripts', '--prefix', cwd])
+  }
+  const command = [join(cwd, 'node_modules/.bin', linter), ...args]
+  const { status, stdout, stderr } = await new Program(command, { cwd }).ended
+  expect(status, stdout + stderr).toBe(0)
 }
 
 function filesOf(name: string): string[] {
@@ -85,29 +103,19 @@ beforeAll(() => {
     npm_config_cache: join(folder, 'cache'),
     npm_config_offline: 'true',
   }
-  const options = ['--json', '--foreground-scripts=false', '--pack-destination', folder]
-  const pack = ['pack', ...options, ...Object.keys(published)]
-  const packed = execFileSync('npm', pack, {
-    cwd: root,
-    env,
-    encoding: 'utf8',
-    stdio: ['ignore', 'pipe', 'ignore'],
-  })
-  for (const { name, filename } of JSON.parse(packed) as { name: string; filename: string }[]) {
+  const pack = ['run', 'pack', '--', '--pack-destination', folder]
+  execFileSync('npm', pack, { cwd: root, env, stdio: 'pipe' })
+  for (const name of published) {
     mkdirSync(join(modules, name), { recursive: true })
     const into = ['--strip-components', '1', '-C', join(modules, name)]
-    execFileSync('tar', ['-xzf', join(folder, filename), ...into])
+    execFileSync('tar', ['-xzf', tarballOf(name), ...into])
   }
-  const installed = Object.values(published)
-  link([
-    '@types/node',
-    ...installed.flatMap((name) => Object.keys(manifest(name).dependencies ?? {})),
-  ])
-})
+  link(['@types/node', ...Object.keys(manifest('kontiki').dependencies ?? {})])
+}, 600_000)
 
 afterAll(() => rmSync(folder, { recursive: true, force: true }))
 
-describe.each(Object.values(published))('the tarball of %s', (name) => {
+describe.each(published)('the tarball of %s', (name) => {
   test('contains the files that its manifest names', () => {
     const { bin = {}, exports } = manifest(name)
     const named = Object.values(exports).flatMap((entry) => {
@@ -128,6 +136,65 @@ describe.each(Object.values(published))('the tarball of %s', (name) => {
     const files = filesOf(name).filter((path) => !path.startsWith('examples/service/'))
     expect(files.filter((path) => unneeded.test(path))).toEqual([])
   })
+
+  test('contains each module, declaration and source map that its code refers to', () => {
+    const reference = /(?<=(from |import ?\(?|require\()['"])\.+\/[^'"]+|(?<=sourceMappingURL=).+/g
+    const code = filesOf(name).filter((path) => /\.(c?js|d\.c?ts)$/.test(path))
+    const absent = code.flatMap((path) => {
+      const targets =
+        textOf(name, path)
+          .replace(/^\s*\/?\*.*/gm, '')
+          .match(reference) ?? []
+      return targets
+        .map((target) => (path.endsWith('ts') ? target.replace(/\.[jt]s$/, '.d.ts') : target))
+        .filter((target) => !existsSync(join(modules, name, dirname(path), target)))
+        .map((target) => `${path}: ${target}`)
+    })
+    expect(absent).toEqual([])
+  })
+
+  test('passes publint', () => expectNoFindings('publint', '--strict', tarballOf(name)))
+})
+
+test.each(['kontiki', '@kontiki/grpc'])(
+  'the public entries of %s pass attw',
+  async (name) => {
+    const entries = Object.keys(manifest(name).exports).filter((key) => !/internal|json/.test(key))
+    await expectNoFindings('attw', tarballOf(name), '--entrypoints', ...entries)
+  },
+  600_000,
+)
+
+test('the manifest can be published, runs no script, and admits fixes of dependencies', () => {
+  const shipped = manifest('kontiki')
+  for (const key of ['private', 'workspaces', 'scripts']) expect(shipped).not.toHaveProperty(key)
+  for (const range of Object.values(shipped.dependencies ?? {})) expect(range).toMatch(/^\^/)
+})
+
+test('the notices have the licences of the packages in the page and its worker', () => {
+  const notices = textOf('kontiki', 'packages/page/dist/site/NOTICES.txt')
+  for (const name of ['preact', '@preact/signals', '@preact/signals-core', 'protobufjs', 'long']) {
+    expect(notices).toContain(`## ${name}\n\n${readText(`node_modules/${name}/LICENSE`)}`)
+  }
+})
+
+test('the bundled programs import their dependencies, and so need no notices', () => {
+  const bundles = filesOf('kontiki').filter((path) => path.startsWith('bin/dist/'))
+  const imported = bundles.flatMap((path) => {
+    return textOf('kontiki', path).match(/(?<=(from |import\(|resolve\()")\w+/g) ?? []
+  })
+  const { dependencies = {} } = manifest('kontiki')
+  expect(Object.keys(dependencies).filter((name) => !imported.includes(name))).toEqual([])
+})
+
+test('the manual has each page that a message names, and lacks those for contributors', () => {
+  const files = filesOf('kontiki')
+  const named = files
+    .filter((path) => /^bin\/|\/commonjs\//.test(path))
+    .flatMap((path) => textOf('kontiki', path).match(/\bdocs\/[\w/-]+\.md/g) ?? [])
+  expect(named).toContain('docs/guide/serve.md')
+  expect(named.filter((path) => !files.includes(path))).toEqual([])
+  expect(files).not.toContain('CONTRIBUTING.md')
 })
 
 test('every relative link and picture of the installed documents leads to a file', () => {
@@ -160,8 +227,13 @@ test('the former packages have the same classes, and the same .proto files', asy
     const [library, testing] = [await import('kontiki'), await import('@kontiki/testing')]
     console.log(library.OptionError === testing.OptionError)
     const [sqlite, alias] = [await import('kontiki/sqlite'), await import('@kontiki/sqlite')]
-    console.log(sqlite.SqlError === alias.SqlError)`
-  expect(await evaluate(code)).toBe('true\n'.repeat(5))
+    console.log(sqlite.SqlError === alias.SqlError)
+    const require = (await import('node:module')).createRequire(import.meta.url)
+    for (const name of ['grpc', 'sqlite', 'testing', 'testing/sim', 'testing/linearizability']) {
+      const imported = Object.entries(await import('@kontiki/' + name))
+      console.log(imported.every(([key, value]) => require('@kontiki/' + name)[key] === value))
+    }`
+  expect(await evaluate(code)).toBe('true\n'.repeat(10))
   const protos = readdirSync(join(root, 'packages/server/proto'))
   expect(readdirSync(join(modules, '@kontiki/server/proto'))).toEqual(protos)
 })
