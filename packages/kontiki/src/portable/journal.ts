@@ -262,17 +262,17 @@ export class Journal {
           throw damaged(`readLog has returned ${plainText(index)} out of order, or as no number`)
         }
         this.#recordIndexes.push(index)
-        records.push(decodeRecord(index, bytes))
+        // Only whole records are skipped, so that the log is the same after their deletion.
+        if (index < (this.state.deletingFrom || Infinity)) records.push(decodeRecord(index, bytes))
       }
       isOver = page.length === 0
     }
     const covered = this.state.snapshot?.lastIndex ?? 0
-    const end = this.state.deletingFrom || Infinity
     const entries: Entry[] = []
     // A record replaces the entries of earlier records from its own index on.
     for (const entry of records.slice(this.#recordPositionOf(covered)).flat()) {
       const { index } = entry
-      if (index <= covered || index >= end) continue
+      if (index <= covered) continue
       const next = covered + entries.length + 1
       if (index > next) throw damaged(`the log lacks the entries ${next} to ${index - 1}`)
       entries.length = index - covered - 1

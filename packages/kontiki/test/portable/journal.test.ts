@@ -31,7 +31,7 @@ const steps: [(journal: Journal) => Promise<void>, string[]][] = [
   [(journal) => journal.save([batch(1, 1, 3)], []), ['0:', '0:111']],
   [(journal) => journal.save([batch(1, 4, 1)], []), ['0:1111']],
   [(journal) => journal.save([batch(1, 5, 1)], []), ['0:11111']],
-  [(journal) => journal.save([batch(2, 3, 2, true)], []), ['0:11', '0:111', '0:1122']],
+  [(journal) => journal.save([batch(2, 3, 2, true)], []), ['0:111', '0:1122']],
   [(journal) => journal.save([batch(2, 5, 2)], []), ['0:112222']],
   [(journal) => journal.saveSnapshot(...snapshotOf(5, 2, 300_000), 'own', () => false), ['5:2']],
   [
@@ -80,6 +80,7 @@ test('a crash at any write leaves a log from before, within or after that step',
       const terms = (await reopened.open()).entries.map(({ term }) => term).join('')
       const log = `${reopened.state.snapshot?.lastIndex ?? 0}:${terms}`
       expect(allowed, `the ${start} start after ${writes} writes`).toContain(log)
+      allowed = [log]
     }
     if (hasCrashed) continue
     expect(await storage.readLog(1)).toMatchObject([{ index: 21 }])
