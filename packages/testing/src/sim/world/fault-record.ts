@@ -57,12 +57,6 @@ export class FaultRecord {
     return outages.reduce((last, { endMs }) => Math.max(last, endMs), 0)
   }
 
-  /** Returns the time since which one majority of these voters has had no outage, or Infinity. */
-  majorityHealthySince(voters: readonly string[]): Milliseconds {
-    const times = voters.map((name) => this.healthySince(name)).sort((a, b) => a - b)
-    return times[Math.floor(voters.length / 2)] ?? Infinity
-  }
-
   #add(name: string, given: Omit<InjectedFault, 'endMs'>): void {
     const fault = { ...given, endMs: Infinity }
     // No answer depends on an ended fault once the same kind has recurred.
