@@ -3,8 +3,7 @@
  * another machine: `#cut-off&seed=42&at=487.1&do=300.5:crash 1`.
  */
 import { effect } from '@preact/signals'
-import { firstSituation } from '../../lessons/situations.ts'
-import { hasCluster, hasConsole, token } from '../shared/server.ts'
+import { hasCluster } from '../shared/server.ts'
 import { openCluster } from './cluster.ts'
 import { openDialog } from './dialogs.tsx'
 import * as player from './player.ts'
@@ -72,19 +71,8 @@ function selectsRealCluster(hash: string): boolean {
   return hasCluster && (hash === '' || hash.startsWith(clusterPrefix))
 }
 
-/** Redirects a demo's first visit to the lesson. Uses a cookie, as localStorage is per port. */
-function redirectFirstVisit(): void {
-  if (!hasCluster || hasConsole || document.cookie.includes('kontiki-visited')) return
-  // biome-ignore lint/suspicious/noDocumentCookie: not all browsers have the Cookie Store API
-  document.cookie = 'kontiki-visited=1; max-age=31536000; samesite=strict'
-  // Save the token in the tab's storage first, because the lesson's URL does not contain it.
-  token()
-  if (selectsRealCluster(location.hash)) history.replaceState(null, '', `#${firstSituation.id}`)
-}
-
 /** Opens the run that the URL describes, and keeps the URL up to date. */
 export function syncWithUrl(): void {
-  redirectFirstVisit()
   const show = async (): Promise<void> => {
     const { hash } = location
     if (selectsRealCluster(hash)) {

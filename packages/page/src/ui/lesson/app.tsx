@@ -3,6 +3,7 @@ import { type Signal, signal } from '@preact/signals'
 import { type JSX, render } from 'preact'
 import { useEffect } from 'preact/hooks'
 import { clustersOf } from '../../engine/recording.ts'
+import { firstSituation } from '../../lessons/situations.ts'
 import { clusterHash, hasCluster, hasConsole } from '../shared/server.ts'
 import { ThemeButton } from '../shared/theme.tsx'
 import { shareableLink, syncWithUrl } from './address.ts'
@@ -13,7 +14,7 @@ import { Introduction, Outcome, RestoreRunButton } from './lesson.tsx'
 import { Logs } from './logs.tsx'
 import * as player from './player.ts'
 import { ServerPanel } from './server-panel.tsx'
-import { mistake, open, problem, run, situation, step } from './simulation.ts'
+import { mistake, open, openSituation, problem, run, situation, step } from './simulation.ts'
 import { Stage } from './stage.tsx'
 import { Code, Story } from './story.tsx'
 import { Timeline } from './timeline.tsx'
@@ -238,6 +239,11 @@ function Network(): JSX.Element {
         {!player.isReal.value && (
           <button type="button" onClick={() => show('messages')}>
             Drop a message…
+          </button>
+        )}
+        {player.isReal.value && !hasConsole && (
+          <button type="button" onClick={() => openSituation(firstSituation.id)}>
+            New to Raft? Take the first lesson
           </button>
         )}
         {cut.length > 0 && (
