@@ -36,8 +36,7 @@ interface Point {
   readonly y: number
 }
 
-/** The height of the stage and the radius of each ring when two clusters are stacked. */
-const twoClusterHeight = 640
+/** The radius of each ring when two clusters are stacked. */
 const twoClusterRadius = 104
 
 interface Place extends Point {
@@ -52,6 +51,8 @@ interface Ring {
   readonly radius: number
   /** The server ids of each cluster. There are two clusters if protocols are compared. */
   readonly clusters: readonly (readonly string[])[]
+  /** The height of the stage if two clusters are stacked. */
+  readonly twoClusterHeight: number
 }
 
 /** A narrow screen has a flatter ring, so that the servers need not shrink. See style.css. */
@@ -70,10 +71,12 @@ const ring: ReadonlySignal<Ring> = computed(() => {
   const all = ids.value.split(' ').map((id) => ({ id }))
   const clusters = clustersOf(all).map((cluster) => cluster.map(({ id }) => id))
   const isPair = clusters.length === 2
-  const flatness = !isNarrow.value || all.length > 5 ? 1 : all.length > 3 ? 0.75 : 0.36
+  const isFlat = isNarrow.value && clusters.every(({ length }) => length <= 3)
+  const flatness = isFlat ? 0.36 : isNarrow.value && all.length <= 5 ? 0.75 : 1
+  const twoClusterHeight = isFlat ? 450 : 640
   const places = clusters.flatMap((cluster, nth) => {
     const middle = isPair ? twoClusterHeight * (0.25 + nth / 2) + 16 : center.y
-    const distance = cluster.length === 1 ? 0 : isPair ? twoClusterRadius : ringRadius
+    const distance = cluster.length === 1 ? 0 : isPair && !isFlat ? twoClusterRadius : ringRadius
     return cluster.map((id, i): [string, Place] => {
       const angle = -Math.PI / 2 + (i * 2 * Math.PI) / cluster.length
       const [x, y] = [center.x + distance * Math.cos(angle), distance * Math.sin(angle)]
@@ -82,12 +85,12 @@ const ring: ReadonlySignal<Ring> = computed(() => {
   })
   const { length } = all
   const radius = isPair ? 34 : length <= 5 ? 40 : length <= 7 ? 34 : 29
-  return { places: new Map(places), radius, clusters }
+  return { places: new Map(places), radius, clusters, twoClusterHeight }
 })
 
 export function Stage(): JSX.Element {
   const { servers, cut } = moment.value
-  const { places, radius, clusters } = ring.value
+  const { places, radius, clusters, twoClusterHeight } = ring.value
   const heights = [...places.values()].map(({ y }) => y)
   const top = Math.min(...heights) - marginY
   const height = clusters.length === 2 ? twoClusterHeight : Math.max(...heights) + marginY - top
@@ -431,7 +434,7 @@ const pointerHandlers: SVGAttributes<SVGSVGElement> = {
       return
     }
     // With two clusters, use the one in which the line was drawn. Both get the same partition.
-    const { places, clusters } = ring.value
+    const { places, clusters, twoClusterHeight } = ring.value
     const isLower = (line.from.y + line.to.y) / 2 > twoClusterHeight / 2
     const cluster = clusters[isLower ? clusters.length - 1 : 0] ?? []
     const isLeft = (id: string): boolean => sideOfLine(line, places.get(id) ?? center) > 0
