@@ -145,6 +145,16 @@ function areInView(page: Page, selector: string): Promise<boolean> {
   })`)
 }
 
+/** The step of the lesson that explains each mark. */
+const explainingSteps = {
+  '.timer': 2,
+  '.term': 2,
+  '.entry': 3,
+  tfoot: 4,
+  '.committed': 5,
+  '.of-term': 7,
+}
+
 test.for([
   { width: 1366, height: 768 },
   { width: 390, height: 664 },
@@ -172,7 +182,13 @@ test.for([
     await page.keyboard.press('Enter')
     await reach(page, i + 1, 'after')
     expect(await page.textContent('.result')).toBe(result.replaceAll('*', ''))
-    expect(await areInView(page, '.result, .primary, .server, .legend'), action).toBe(true)
+    const lowest = i + 1 < explainingSteps.tfoot ? 'table' : '.legend'
+    expect(await areInView(page, `.result, .primary, .server, ${lowest}`), action).toBe(true)
+    for (const [mark, step] of Object.entries(explainingSteps)) {
+      const isShown = `[...document.querySelectorAll('${mark}')]
+        .some((one) => one.getClientRects()[0])`
+      expect(await page.evaluate(isShown), `${mark} in step ${i + 1}`).toBe(i + 1 >= step)
+    }
     await page.keyboard.press('Enter')
   }
   expect(await count(page, '.entry.committed:not(.legend *)')).toBe(3 * 5)
@@ -339,7 +355,9 @@ test('the page of the demo stops the leader, and shows the next one', async () =
     const run = workplace.start(['demo', '--page'])
     const [, url = ''] = await run.shows(/ in a browser: (http:\S+)$/m)
     const page = await open(url)
-    // Only the first visit begins with the lesson.
+    // The printed address shows the real servers, also at the first visit.
+    await page.waitForSelector('.now')
+    await page.click('text=Take the first lesson')
     await page.waitForSelector('.guide >> text=Step 1 of')
     await page.click('.sources >> text=This cluster')
     await page.waitForSelector('.server.filled')
@@ -472,6 +490,17 @@ test('ALPO and Raft stand beside each other, and get the same commands', async (
   expect(await count(page, '.server')).toBe(6)
   await page.click('.actions >> text=Stop in both')
   await page.waitForSelector('.server.stopped >> nth=1')
+  await page.close()
+})
+
+test('a phone shows ALPO and Raft on one screen', async () => {
+  const page = await open('#alpo-two-votes&at=100', { viewport: { width: 390, height: 664 } })
+  await page.waitForSelector(at('0.100'))
+  expect(await count(page, '.server')).toBe(6)
+  expect(await areInView(page, '.stage')).toBe(true)
+  await page.click('.parts >> text=Logs')
+  await page.waitForSelector('.legend')
+  expect(await areInView(page, '.logs table')).toBe(true)
   await page.close()
 })
 

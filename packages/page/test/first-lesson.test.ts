@@ -25,8 +25,8 @@ const [first, second, third] = ['.@1 x=1@1', '.@1 x=1@1 .@2', '.@1 x=1@1 .@2 .@3
 const ends = [
   ['follower 0', 'follower 0', 'follower 0', 0],
   ['candidate 1', 'follower 0', 'follower 0', 2],
-  ['leader 1 .@1', 'follower 1 .@1', 'follower 1 .@1', 0],
-  ['leader 1 .@1 (x=1@1)', 'follower 1 .@1 (x=1@1)', 'follower 1 .@1 (x=1@1)', 2],
+  ['leader 1 (.@1)', 'follower 1', 'follower 1', 2],
+  ['leader 1 (.@1)', 'follower 1 (.@1)', 'follower 1 (.@1)', 2],
   [`leader 1 ${first}`, `follower 1 ${first}`, `follower 1 ${first}`, 0],
   ['stopped 1 (.@1) (x=1@1) (x=2@1)', `leader 2 ${second}`, `follower 2 ${second}`, 0],
   [`follower 2 ${second}`, `leader 2 ${second}`, `follower 2 ${second}`, 0],
@@ -43,6 +43,21 @@ test.for(firstLesson)('$id ends as its result describes', ({ script, step = 0 })
   // The page begins the step at the last chapter.
   const chapter = moments.findLast(({ news }) => news[0]?.weight === 'chapter')
   expect(chapter?.news[0]?.text).toBe(steps[step]?.title)
+})
+
+test('a server becomes a candidate only when its timer has visibly run out', () => {
+  const script = firstLesson.at(-1)?.script ?? ''
+  const run = openRun({ script, seed: 42, mistake: null, actions: [] })
+  run.runWhile(() => run.scriptEnd === null)
+  const leftMs = run.moments.flatMap(({ time, servers }, at) => {
+    return servers.flatMap(({ role }, i) => {
+      const before = run.moments[at - 1]?.servers[i]
+      if (role !== 'candidate' || before?.role !== 'follower' || before.timer === null) return []
+      const { timer } = before
+      return Math.round(Math.abs(timer.left - (timer.isRunning ? time - timer.at : 0)))
+    })
+  })
+  expect(leftMs).toEqual([0, 0, 0])
 })
 
 test('each term is explained where it is first used', () => {

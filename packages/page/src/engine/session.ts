@@ -234,6 +234,9 @@ export class ClusterRun extends RecordedRun {
   *#runFor(duration: number): Generator<PlannedEvent, void> {
     const end = this.#now + duration
     this.#startFreeRun()
+    // The last moment is drawn until the next event, so its timers must count down.
+    const servers = this.#cluster.ids.map((id) => this.#subject.viewOf(id, this.#now, true))
+    this.moments[this.moments.length - 1] = { ...this.last, servers }
     for (const event of this.#unscriptedEvents()) {
       if (event.time > end) break
       yield event

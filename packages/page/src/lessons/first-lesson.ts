@@ -13,6 +13,8 @@ export interface Step {
   readonly action: string
   /** Describes the state at the end of the step, and is shown only then. */
   readonly result: string
+  /** The marks that this step explains. The style sheet hides them in earlier steps. */
+  readonly reveals?: 'timers' | 'disks' | 'commits' | 'entry-terms'
   readonly script: string
 }
 
@@ -34,10 +36,11 @@ export const steps: readonly Step[] = [
   },
   {
     title: 'Terms and the timer',
+    reveals: 'timers',
     text:
       'Each server begins as a *follower*. The grey arc is its *election timer*, of random ' +
       'length. If it runs out, the server becomes a *candidate* for leader, and starts a new ' +
-      '*term*: a numbered period with at most one leader.',
+      '*term*: a numbered period with its own colour, and at most one leader.',
     action: 'Let the timers run',
     result:
       'The timer of s1 ran out first. s1 is a candidate in term 1, and has voted for itself. ' +
@@ -52,33 +55,35 @@ export const steps: readonly Step[] = [
       '*heartbeats*, messages that restart the timers of the followers.',
     action: 'Deliver the messages',
     result:
-      's2 and s3 voted for s1, which now leads term 1. Each log has its first *entry*, shown ' +
-      'as a dot. This is a *no-op*, an entry without a command, with which every leader begins.',
-    script: 'deliver; heartbeat 1; deliver',
+      's2 and s3 voted for s1, which now leads term 1. Its log has a first *entry*: a *no-op*, ' +
+      'without a command, with which every leader begins. The two boxes carry copies of it.',
+    script: 'deliver 2 rounds',
   },
   {
-    title: 'A command',
+    title: 'Replication',
+    reveals: 'disks',
     text:
-      'The leader appends each command to its log as a new entry, and sends the entry to the ' +
-      'followers. This is *replication*. A follower stores the entry on its disk before it ' +
-      'answers.',
-    action: 'Send x=1 to the leader',
+      'The leader sends each new entry of its log to the followers. This is *replication*. A ' +
+      'follower stores the entry on its disk before it answers. An entry that is only in memory ' +
+      'has a dashed outline.',
+    action: 'Deliver the entry',
     result:
-      'All three logs have x=1 as entry 2, but only as an outline: no server may execute it ' +
-      'yet. The leader waits for the answers, the two dots on their way to s1.',
-    script: 'propose 1 "x=1"; deliver 1 round',
+      'All three disks have entry 1, but the leader does not know that yet. It waits for the ' +
+      'answers, the two dots on their way to s1.',
+    script: 'deliver 1 round',
   },
   {
     title: 'The commit',
+    reveals: 'commits',
     text:
       'When a majority has stored its new entry, the leader marks the entry as *committed*, and ' +
       'executes it. A committed entry is never lost, because a server votes only for a ' +
       'candidate whose log is at least as up to date as its own.',
-    action: 'Deliver the answers',
+    action: 'Deliver the answers, send x=1',
     result:
-      'x=1 is committed, so it is filled in every log. s1 needed only the first answer: with ' +
-      'its own copy, that made two of three. The followers learned it from the next heartbeat.',
-    script: 'deliver; heartbeat 1; deliver',
+      'The no-op and then x=1 were committed, so they are filled. s1 needed one answer for each: ' +
+      'with its own copy, that made two of three. The followers learned it from a heartbeat.',
+    script: 'deliver; heartbeat 1; deliver; propose 1 "x=1"; deliver; heartbeat 1; deliver',
   },
   {
     title: 'A crash',
@@ -95,6 +100,7 @@ run 165ms; deliver; heartbeat 2; deliver`,
   },
   {
     title: 'The repair of a log',
+    reveals: 'entry-terms',
     text:
       'The small number in an entry is the term in which it was created. Two entries at the ' +
       'same position with different terms *conflict*. The follower then deletes its entry and ' +
@@ -114,7 +120,7 @@ run 165ms; deliver; heartbeat 2; deliver`,
     result:
       's2 still believes that it leads, and has accepted x=3, but cannot commit it alone. s1 ' +
       'and s3 are a majority: s3 won term 3, and has committed x=4.',
-    script: `partition 2 | 1 3; propose 2 "x=3"; timeout 3; deliver
+    script: `partition 2 | 1 3; propose 2 "x=3"; run 193ms; deliver
 propose 3 "x=4"; deliver; heartbeat 3; deliver`,
   },
   {

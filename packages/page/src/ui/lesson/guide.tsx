@@ -22,6 +22,7 @@ const phase: ReadonlySignal<Phase> = computed(() => {
 
 export function Guide({ step }: { readonly step: number }): JSX.Element {
   const { title, text, result } = steps[step] as Step
+  const unexplained = steps.slice(step + 1).flatMap(({ reveals }) => reveals ?? [])
   const [label, move] = mainButtonOf(step)
   const back = (): void => {
     if (step > 0) openStep(step - 1)
@@ -39,6 +40,7 @@ export function Guide({ step }: { readonly step: number }): JSX.Element {
       class="guide"
       data-step={step + 1}
       data-phase={phase.value}
+      data-unexplained={phase.value === 'away' ? '' : unexplained.join(' ')}
       aria-label="Lesson"
       aria-busy={stepStart.value === null}
     >
@@ -63,8 +65,8 @@ export function Guide({ step }: { readonly step: number }): JSX.Element {
         </button>
       </nav>
       <p class="note">
-        The real code of Kontiki runs here, on a simulated network. You can stop a server, cut a
-        link or drop a message at any time.
+        The real code of Kontiki runs here, on a simulated network. From step 2 on, you can stop a
+        server, cut a link or drop a message.
         {hasCluster && ' The servers that you started are in the other tab at the top.'}
       </p>
     </section>

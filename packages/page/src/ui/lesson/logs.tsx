@@ -48,7 +48,12 @@ export function Logs(): JSX.Element {
       ))}
       <p class="legend">
         <i class="entry volatile" /> in memory <i class="entry" /> on disk{' '}
-        <i class="entry committed" /> committed <small>2</small>&nbsp;term&nbsp;2
+        <span class="of-commit">
+          <i class="entry committed" /> committed
+        </span>{' '}
+        <span class="of-term">
+          <small>2</small>&nbsp;term&nbsp;2
+        </span>
       </p>
     </div>
   )
