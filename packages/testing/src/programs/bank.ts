@@ -158,14 +158,14 @@ export class Bank implements Workload {
 
   /** Transfers by read-modify-write. Some transactions are slow, and lose the write lock. */
   async #inTransaction(db: Database, transfer: Transfer, work: (ms: number) => Promise<void>) {
-    const { random, marks, world } = this.#stage
+    const { random, marks, world, isBeforeFaults } = this.#stage
     const [, source, target, amount] = transfer
     let runs = 0
     await db.transaction(async (tx) => {
       if (++runs > 1) marks.hit('SQL transaction repeated after a conflict')
       const add = async (id: number, change: number): Promise<number> => {
         const balance = Number((await tx.get(balanceSql, [id]))?.balance)
-        const ms = random.chance(0.1) ? random.pick([50, 50, 3000]) : 0
+        const ms = !isBeforeFaults && random.chance(0.1) ? random.pick([50, 50, 3000]) : 0
         const untilMs = world.now + ms
         if (ms > 50) world.faults.addOutage('cluster', 'slow writer', () => world.now < untilMs)
         if (ms > 0) await work(ms)

@@ -132,9 +132,9 @@ export class Fleet implements Workload {
     const servers = stage.world.deployment.members
     if (program.runtime.process.isPaused) return
     const areAllUp = servers.every((one) => one.isUp && !this.#closingServers.has(one))
-    // The end of a server kills its workers, which is a fault.
-    const killsTooEarly = stage.isBeforeFaults && stage.options.workersChance > 0
-    if (server !== null && (servers.length < 3 || !areAllUp || killsTooEarly)) return
+    // A close is a fault if it kills workers, or can leave the write lock of SQL to expire.
+    if (stage.isBeforeFaults && stage.options.workersChance > 0) return
+    if (server !== null && (servers.length < 3 || !areAllUp)) return
     if (server !== null) this.#closingServers.add(server)
     const restart = async (): Promise<void> => {
       // If the server crashes meanwhile, `close` never resolves, and the nemesis restarts it.
@@ -217,7 +217,7 @@ export class Fleet implements Workload {
       if (this.#undoActions.delete(repair)) undo()
     }
     this.#undoActions.add(repair)
-    if (name !== undefined) world.faults.addOutage(name, kind, () => this.#undoActions.has(repair))
+    if (name !== undefined) this.#stage.addOutage(name, kind, () => this.#undoActions.has(repair))
     world.later(ms, repair)
   }
 }

@@ -151,7 +151,7 @@ export class Program {
 
   async close(): Promise<void> {
     this.#stage.trace(`${this.name} closes its store`)
-    this.#stage.world.faults.addOutage(this.name, 'closes', () => !this.runtime.process.isGone)
+    this.#stage.addOutage(this.name, 'closes', () => !this.runtime.process.isGone)
     await this.#store.close()
     if (!(this.#store instanceof MemberStore)) return
     this.#stage.check('closed is unhealthy', this.#store.health().ok && `${this.name} is healthy`)

@@ -51,6 +51,12 @@ export class Stage {
     return this.now < this.faultsFromMs
   }
 
+  /** Records an outage of a program. With SQL it affects all, as it may have the write lock. */
+  addOutage(name: string, kind: string, lasts: () => boolean): void {
+    const affected = this.options.activities.includes('bank') ? 'cluster' : name
+    this.world.faults.addOutage(affected, kind, lasts)
+  }
+
   /** Whether an outage of this program or of the cluster can have had an effect since a time. */
   hadOutage(name: string, sinceMs: Milliseconds): boolean {
     const { faults, running, deployment, options, checkers } = this.world
