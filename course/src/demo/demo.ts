@@ -48,9 +48,6 @@ const pageWords: readonly string[] = ['send', 'suspend', 'resume', 'kill', 'star
 const tourCommandLine =
   process.env.npm_lifecycle_event === 'start' ? 'npm start -- tour' : 'kontiki tour'
 
-/** Thrown to stop reading the input. */
-class Leaving extends Error {}
-
 class Demo {
   readonly #folder: DemoFolder
   readonly #signal: AbortSignal
@@ -165,21 +162,17 @@ class Demo {
       interrupted: () => process.emit('SIGINT', 'SIGINT'),
     })
     this.#terminal = terminal
-    try {
-      await orAborted(
-        terminal.run((line) => this.#execute(line)),
-        this.#signal,
-      )
-    } catch (error) {
-      if (!(error instanceof Leaving)) throw error
-    }
+    await orAborted(
+      terminal.run((line) => this.#execute(line)),
+      this.#signal,
+    )
     await this.#sending.settle()
     this.#tellUncommitted()
   }
 
   async #execute(line: string): Promise<void> {
     const input = parseInput(line, this.#bounds)
-    if (input.kind === 'exit') throw new Leaving()
+    if (input.kind === 'exit') return this.#terminal?.stopReading()
     try {
       await this.#perform(input)
     } catch (error) {
