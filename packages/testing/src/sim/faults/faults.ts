@@ -226,8 +226,6 @@ const faults: readonly Fault[] = [
         const where = server.disk.flipBit()
         if (where !== null) nemesis.note('bitFlips', server.place, `a bit flips in ${where}`)
       }
-      // Most damage is found only at a start.
-      if (nemesis.random.chance(0.5)) nemesis.crash(server, 'kill', 'kills')
     },
   },
   ...repairFaults,
@@ -312,8 +310,7 @@ const faults: readonly Fault[] = [
     description: 'connections between servers close, and take long to come up again',
     mayHappen: ({ foreign }) => foreign === 0,
     isDrawnLast: true,
-    strikeServer: (nemesis: RaftNemesis, server: SimServer, forMs) =>
-      forceReconnect(nemesis, server, forMs),
+    strikeServer: forceReconnect,
   },
   {
     name: 'lags',

@@ -41,11 +41,8 @@ export function transferLeadership(nemesis: RaftNemesis): void {
   const { leader } = world
   const server = leader !== null && random.chance(0.9) ? leader : random.pick(world.servers)
   const to = random.chance(0.3) ? null : random.pick(world.serverIds)
-  nemesis.note(
-    'transfers',
-    server.place,
-    `is asked to transfer its leadership to ${to ?? 'any server'}`,
-  )
+  const what = `is asked to transfer its leadership to ${to ?? 'any server'}`
+  nemesis.note('transfers', server.place, what)
   server.transfer(to)
 }
 

@@ -2,7 +2,14 @@
  * Checks when one server may answer a read (§6.4), and when it must. The evidence comes from the
  * messages, not from the server's own records. All times are those of the server's clock.
  */
-import type { LogIndex, Message, Milliseconds, Role, ServerId } from 'kontiki/internal/raft'
+import type {
+  LogIndex,
+  Message,
+  Milliseconds,
+  RaftState,
+  Role,
+  ServerId,
+} from 'kontiki/internal/raft'
 import { isQuorum } from '../checkers/index.ts'
 import type { SimServer } from './machine.ts'
 import { verify } from './rules.ts'
@@ -82,11 +89,9 @@ export class ReadChecks {
   beginRead(origin: ServerId, wantsLease: boolean): (index: LogIndex) => void {
     const { id, state, clock } = this.#server
     if (state === null) return () => {}
-    const { role, configuration, options, commitIndex } = state
-    const { peers, mayLease } = this.#current
-    const drift =
-      wantsLease && mayLease && role.kind === 'leader' ? options.leaseClockDriftMax : null
-    const leaseMs = drift === null ? 0 : options.electionTimeoutMinMs / (1 + drift)
+    const { role, configuration, commitIndex } = state
+    const { peers } = this.#current
+    const leaseMs = wantsLease && role.kind === 'leader' ? this.#leaseMs(state) : 0
     const rule = leaseMs
       ? 'a lease read is within the lease'
       : 'a read is confirmed after its arrival'
@@ -118,6 +123,12 @@ export class ReadChecks {
     this.#followRole()
     if (life?.state.role.kind !== 'leader') return
     const { commitIndex, configuration, options, currentTerm } = life.state
+    const prompt = this.#world.clients?.promptReads
+    if (life.state.role.offeredIndex > commitIndex) prompt?.read(this.#server, 'open offer')
+    if (options.leaseClockDriftMax !== null) {
+      const ids = this.#confirmedSince(clock.now() - this.#leaseMs(life.state))
+      if (!isQuorum(configuration, new Set([id, ...ids]))) prompt?.read(this.#server, 'no lease')
+    }
     const { startAt, progress: before, stalled } = this.#round
     const turnsMs = roundTurnsMin * this.#world.options.turnMs
     if (clock.now() < startAt + Math.max(options.heartbeatIntervalMs, turnsMs)) return
@@ -146,6 +157,10 @@ export class ReadChecks {
     this.#atAnswer.set(key, () => {
       verify(this.#world, 'a voter respects the lease', clock.now() < until && what)
     })
+  }
+
+  #leaseMs({ options: { leaseClockDriftMax: drift, electionTimeoutMinMs } }: RaftState): number {
+    return drift === null || !this.#current.mayLease ? 0 : electionTimeoutMinMs / (1 + drift)
   }
 
   #confirmedSince(time: Milliseconds): ServerId[] {

@@ -40,7 +40,7 @@ import {
 import { HistoryRecorder, type ObservedServer, ServiceObserver } from './client-observers.ts'
 import type { SimServer } from './machine.ts'
 import type { ServerProcess } from './process.ts'
-import { ReadsAfterApply } from './prompt-reads.ts'
+import { PromptReads } from './prompt-reads.ts'
 import { verify } from './rules.ts'
 import { addressOf, SimClient } from './sim-client.ts'
 import { RemoteWatcher, SimWatcher, type StoreHost } from './watchers.ts'
@@ -71,7 +71,7 @@ export class Clients {
   readonly observer: ServiceObserver
   /** The running servers, by their ids. */
   readonly #hosts = new Map<string, StoreHost & ObservedServer>()
-  readonly #readsAfterApply: ReadsAfterApply | null
+  readonly promptReads: PromptReads | null
   readonly #features: readonly string[]
   #probeClient: ClientCore | null = null
   #probeCount = 0
@@ -87,8 +87,7 @@ export class Clients {
     this.observer = new ServiceObserver(world)
     // Only some runs have these reads: their heartbeats replace lost messages and can hide bugs.
     const hasPromptReads = faults.includes('lags') || world.options.raft.leaseClockDriftMax != null
-    const ask = this.#ask.bind(this)
-    this.#readsAfterApply = hasPromptReads ? new ReadsAfterApply(world, ask) : null
+    this.promptReads = hasPromptReads ? new PromptReads(world) : null
   }
 
   /** The number of operations that clients have started so far. */
@@ -117,11 +116,11 @@ export class Clients {
     const { now, options, events } = this.#world
     if (message.kind === 'preVoteRequest' || now >= options.safetyMs) return
     // No client has this session, so the entry has no effect.
-    if (this.#random.chance(0.5)) this.#ask(owner, clientRequest(1, 2 ** 31, events, 1, noBytes))
+    if (this.#random.chance(0.5)) this.ask(owner, clientRequest(1, 2 ** 31, events, 1, noBytes))
   }
 
   /** Passes a request to a running server, and checks its response. */
-  #ask({ id }: SimServer, request: ClientRequestMessage, reply: Reply = () => {}): void {
+  ask({ id }: SimServer, request: ClientRequestMessage, reply: Reply = () => {}): void {
     const host = this.#hosts.get(id) as StoreHost & ObservedServer
     host.life.replica.handleClient(request, this.observer.asked(host, request, reply))
   }
@@ -153,7 +152,7 @@ export class Clients {
       handleClient: (request, reply) => {
         const takes = request.kind === 'clientRequest' && life.state.role.kind === 'leader'
         if (request.kind === 'watchRequest') life.replica.handleClient(request, reply)
-        else this.#ask(owner, this.#asForwarded(owner, request), reply)
+        else this.ask(owner, this.#asForwarded(owner, request), reply)
         if (takes) this.#world.director?.accepted(owner)
       },
     }))
@@ -177,7 +176,7 @@ export class Clients {
     if (first === undefined) {
       this.#outcomes.push(text)
       this.observer.applied(entry, outcome)
-      this.#readsAfterApply?.applied(owner, entry)
+      this.promptReads?.applied(owner, entry)
       return
     }
     const wrong =

@@ -1,58 +1,49 @@
-/**
- * Sends reads of every kind to every server at the moment when the first server applies a write.
- * The other servers learn of that write a moment later, and clients rarely read in between.
- */
+/** Sends reads of every kind in the short moments in which a wrong answer is most likely. */
 import type { Entry, Milliseconds, Term } from 'kontiki/internal/raft'
 import { readBarrier } from 'kontiki/internal/replica'
-import { type ClientRequestMessage, clientQueryRequest } from 'kontiki/internal/wire'
+import { clientQueryRequest } from 'kontiki/internal/wire'
 import type { SimServer } from './machine.ts'
 import type { World } from './world.ts'
 
-/** Passes a request to a running server, and checks its response. */
-type SendRequest = (server: SimServer, request: ClientRequestMessage) => void
-
-/** The minimum time between two sets of reads. More frequent ones would slow a run down. */
+/** The minimum time between two reads for one reason. More reads would slow a run down. */
 const readIntervalMinMs: Milliseconds = 200
 
-export class ReadsAfterApply {
+export class PromptReads {
   readonly #world: World
-  readonly #sendRequest: SendRequest
-  #lastReadTerm: Term = 0
-  #lastReadAt: Milliseconds = -Infinity
+  readonly #nextReadAt = new Map<string, Milliseconds>()
+  #lastTerm: Term = 0
 
-  constructor(world: World, ask: SendRequest) {
+  constructor(world: World) {
     this.#world = world
-    this.#sendRequest = ask
   }
 
-  /**
-   * Called for the first server that applies an entry. Sends reads if that server is a follower,
-   * and so ahead of its leader (at most once per `readIntervalMinMs`), or if the term is new, so
-   * that an old leader may be behind.
-   */
+  /** Reads everywhere if a follower applies an entry first, or if an old leader may be behind. */
   applied(first: SimServer, { term }: Entry): void {
-    const { now, options, servers, marks } = this.#world
-    const isAhead =
-      first.state?.role.kind === 'follower' && now >= this.#lastReadAt + readIntervalMinMs
-    if (now >= options.safetyMs || (!isAhead && term === this.#lastReadTerm)) return
-    this.#lastReadTerm = term
-    this.#lastReadAt = now
-    if (isAhead) marks.hit('read everywhere after a follower answered first')
-    for (const server of servers) server.at(now, { kind: 'input', take: () => this.#read(server) })
+    const isAhead = first.state?.role.kind === 'follower'
+    if (!isAhead && term === this.#lastTerm) return
+    this.#lastTerm = term
+    const [isSent] = this.#world.servers.map((server) => this.read(server, `${term} ${isAhead}`))
+    if (isAhead && isSent) this.#world.marks.hit('read everywhere after a follower answered first')
   }
 
-  #read(server: SimServer): void {
-    // Skip a read that a pause has delayed beyond the safety phase.
-    if (this.#world.now >= this.#world.options.safetyMs) return
-    this.#sendRequest(server, clientQueryRequest(1, 'lease', readBarrier))
+  /** Reads on one server, and returns true, unless it has just done so for this reason. */
+  read(server: SimServer, reason: string): boolean {
+    const { now } = this.#world
+    if (now < (this.#nextReadAt.get(`${server.id} ${reason}`) ?? 0)) return false
+    this.#nextReadAt.set(`${server.id} ${reason}`, now + readIntervalMinMs)
+    server.at(now, { kind: 'input', take: () => this.#send(server) })
+    return true
+  }
+
+  #send(server: SimServer): void {
+    const { now, options, clients, servers } = this.#world
+    if (now >= options.safetyMs || clients === null) return
+    clients.ask(server, clientQueryRequest(1, 'lease', readBarrier))
     if (server.state?.role.kind !== 'leader') return
-    this.#sendRequest(server, clientQueryRequest(1, 'linearizable', readBarrier))
-    for (const { id, state } of this.#world.servers) {
+    clients.ask(server, clientQueryRequest(1, 'linearizable', readBarrier))
+    for (const { id, state } of servers) {
       if (state?.role.kind !== 'follower' || state.role.leaderId === null) continue
-      this.#sendRequest(
-        server,
-        clientQueryRequest(1, 'linearizable', readBarrier, id, state.currentTerm),
-      )
+      clients.ask(server, clientQueryRequest(1, 'linearizable', readBarrier, id, state.currentTerm))
     }
   }
 }
