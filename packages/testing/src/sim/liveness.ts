@@ -25,7 +25,7 @@ import type { Director, World } from './world/world.ts'
  */
 const timeoutsWithoutProgressMax = 200
 
-/** The total time limit, in election timeouts. A server may have to catch up entry by entry. */
+/** The limit while no backlog of requests shrinks. A server may catch up entry by entry. */
 const totalTimeoutsMax = 10 * timeoutsWithoutProgressMax
 
 /** Election timeouts after which an accepted but uncommitted test command is sent again. */
@@ -142,15 +142,15 @@ function awaitRecovery(
   const probes: Probe[] = []
   let progress = progressOf(healed)
   let progressAt = began
-  const end = began + totalTimeoutsMax * timeoutMs
-  while (
-    world.failure === null &&
-    world.now < Math.min(end, progressAt + timeoutsWithoutProgressMax * timeoutMs)
-  ) {
+  let [end, fewestPending] = [Infinity, Infinity]
+  const stallMaxMs = timeoutsWithoutProgressMax * timeoutMs
+  while (world.failure === null && world.now < Math.min(end, progressAt + stallMaxMs)) {
     if (needsAnotherProbe(probes, world.now - probeRetryTimeouts * timeoutMs)) {
       probes.push(world.clients?.probe() ?? (currentLeader(world) ?? random.pick(healed)).propose())
     }
     const unsettled = pendingRequestsOf(healed)
+    if (unsettled < fewestPending) end = world.now + totalTimeoutsMax * timeoutMs
+    fewestPending = Math.min(fewestPending, unsettled)
     world.run(world.now + timeoutMs / 4)
     if (hasRecovered(world, healed, probes)) break
     if (progressOf(healed) > progress || pendingRequestsOf(healed) < unsettled)
@@ -214,28 +214,21 @@ function healServers(world: World, healed: readonly SimServer[]): void {
 
 /** Returns a director that restarts a healed server if an earlier disk error stops it. */
 function restartingDirector(world: World, healed: readonly SimServer[]): Director {
-  const nothing = (): void => {}
   return {
     wentDown: (server) => {
       if (!healed.includes(server)) return
       world.later(world.options.raft.electionTimeoutMinMs as Milliseconds, () => server.start())
     },
-    becameLeader: nothing,
-    accepted: nothing,
+    becameLeader: () => {},
+    accepted: () => {},
   }
 }
 
-/**
- * The active leader with the highest term. It can be a broken server, such as one whose disk hangs.
- */
+/** The active leader with the highest term. It can be faulty, for example with a hung disk. */
 function currentLeader(world: World): SimServer | null {
-  let leader: SimServer | null = null
-  for (const server of world.servers) {
-    const { state, isActive } = server
-    if (!isActive || state?.role.kind !== 'leader') continue
-    if (state.currentTerm > (leader?.state?.currentTerm ?? 0)) leader = server
-  }
-  return leader
+  const termOf = ({ state }: SimServer): number => state?.currentTerm ?? 0
+  const leaders = world.servers.filter((one) => one.isActive && one.state?.role.kind === 'leader')
+  return leaders.sort((a, b) => termOf(b) - termOf(a))[0] ?? null
 }
 
 /**
