@@ -173,7 +173,8 @@ export class StateMachineSafety {
     machineDigest: number | null = null,
   ): void {
     const isNext = entry.index === state.lastApplied + 1
-    if (!isNext) throw stateError(`${id} applies ${entryLabel(entry)} after entry ${state.lastApplied}`)
+    if (!isNext)
+      throw stateError(`${id} applies ${entryLabel(entry)} after entry ${state.lastApplied}`)
     state.lastApplied = entry.index
     const first = this.#firstApplications[entry.index - 1]
     checking('state machine safety', first !== undefined)
@@ -338,7 +339,10 @@ export class KnownEntries {
       return added
     }
     const isSame = isSameEntry(known.entry, entry)
-    verify('log matching', !isSame && `${id} has ${entryLabel(entry)} with other contents than before`)
+    verify(
+      'log matching',
+      !isSame && `${id} has ${entryLabel(entry)} with other contents than before`,
+    )
     if (known.prevTerm !== prevTerm) {
       throw new InvariantError(
         'log matching',

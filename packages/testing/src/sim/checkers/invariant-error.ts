@@ -28,7 +28,10 @@ export type Invariant = (typeof invariants)[number] | 'last whole copy is kept'
 const rareEvents = ['restart', 'rebuild', 'restored state', 'truncation', 'commit offer'] as const
 
 type CheckName = Invariant | (typeof rareEvents)[number]
-export const checking: Checking<CheckName> = defineChecks<CheckName>('Raft', [...invariants, ...rareEvents])
+export const checking: Checking<CheckName> = defineChecks<CheckName>('Raft', [
+  ...invariants,
+  ...rareEvents,
+])
 
 /** Counts a check of an invariant, and throws if it has found a problem. */
 export function verify(invariant: Invariant, problem: string | false): void {
