@@ -110,4 +110,12 @@ export const mutantsOfDiscovery = [
     bug: 'instances that probe each other keep a stale address for ever',
     tests: ['packages/kontiki/test/discovery/search.test.ts'],
   },
+  {
+    name: 'voter-replaced-too-early',
+    file: 'packages/kontiki/src/discovery/member-health.ts',
+    replace: 'silentMs >= replaceAfterMs &&',
+    by: 'silentMs >= replaceAfterMs / 3 &&',
+    bug: 'a voter loses its vote after a third of replaceAfterMs',
+    overrides: { discovery: true },
+  },
 ]

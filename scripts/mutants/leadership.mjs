@@ -268,4 +268,33 @@ export const mutantsOfLeadership = [
     bug: 'failover stays slow after the pauses have ended',
     tests: ['packages/kontiki/test/raft/adaptive-timeout.test.ts'],
   },
+  {
+    name: 'read-confirmed-by-earlier-request',
+    file: 'packages/kontiki/src/raft/reads.ts',
+    replace: '> (round.after.get(id) ?? 0)',
+    by: '>= (round.after.get(id) ?? 0)',
+    bug: 'the answer to a request from before a read confirms it',
+  },
+  {
+    name: 'lease-lengthened-by-drift',
+    file: 'packages/kontiki/src/raft/leadership.ts',
+    replace: 'electionTimeoutMinMs / (1 + leaseClockDriftMax)',
+    by: 'electionTimeoutMinMs * (1 + leaseClockDriftMax)',
+    bug: 'the bound on drift lengthens the lease',
+  },
+  {
+    name: 'closed-connection-ends-lease-promise',
+    file: 'packages/kontiki/src/raft/lost-leader.ts',
+    replace: 'if (options.leaseClockDriftMax !== null) return',
+    by: '',
+    bug: 'a follower grants pre-votes while its leader may hold a lease',
+  },
+  {
+    name: 'lease-outlasts-suspension',
+    file: 'packages/kontiki/src/replica/driver.ts',
+    replace: 'this.#suspendedMs > before ||',
+    by: 'this.#suspendedMs < before ||',
+    bug: 'a leader reads by its lease after its host was suspended',
+    overrides: { members: true },
+  },
 ]

@@ -268,4 +268,20 @@ export const mutantsOfMembership = [
     bug: 'a new server is taken for stale after its connection broke (our own)',
     tests: ['packages/kontiki/test/member/member.test.ts'],
   },
+  {
+    name: 'any-joining-server-let-in',
+    file: 'packages/kontiki/src/member/cluster-identity.ts',
+    replace: 'return isMember && peer.committedConfigurationIndex === 0',
+    by: 'return peer.committedConfigurationIndex === 0',
+    bug: 'a member accepts any server that claims to join',
+    overrides: { members: true },
+  },
+  {
+    name: 'emptied-replica-is-admitted',
+    file: 'packages/kontiki/src/portable/peers.ts',
+    replace: 'if (isPeerIntact && isAccepted(peer, peer.expected, own)) return true',
+    by: 'if (true) return true',
+    bug: 'a member counts after it has lost its storage',
+    overrides: { replica: true },
+  },
 ]

@@ -345,4 +345,11 @@ export const mutantsOfEarlyAnswers = [
     bug: 'a server that the leader has not admitted, such as a stale data directory, proves a read',
     tests: roundTrips,
   },
+  {
+    name: 'read-released-by-old-disk-report',
+    file: 'packages/kontiki/src/raft/offers.ts',
+    replace: 'internal.durableAsOf <= (after.get(id) ?? Number.POSITIVE_INFINITY)',
+    by: 'internal.durableAsOf === 0 && after.has(id)',
+    bug: 'a report from before a read releases it, although the follower may have applied an offer',
+  },
 ]

@@ -166,4 +166,12 @@ export const mutantsOfRepair = [
     bug: 'a rebuilt server is taken for stale, and rebuilt again (our own)',
     tests: ['packages/kontiki/test/library/damaged-logs.test.ts'],
   },
+  {
+    name: 'intact-terms-repaired',
+    file: 'packages/kontiki/src/member/directory.ts',
+    replace: '|| this.#termBound() !== null) return',
+    by: '|| this.#termBound()?.rebuildTerm) return',
+    bug: 'an intact terms.json is taken for a damaged one',
+    overrides: { members: true },
+  },
 ]

@@ -269,6 +269,34 @@ const service = [
     by: "    if (consistency !== 'lease') {\n",
     bug: 'every server answers linearizable reads from its own state (etcd before 3.0)',
   },
+  {
+    name: 'accepted-command-refused-at-step-down',
+    file: 'packages/kontiki/src/replica/client-service.ts',
+    replace: "this.#refusals.unknown('leadership was lost'))",
+    by: 'this.#refusals.notLeader())',
+    bug: 'a command accepted in the turn of a step-down is reported as not applied',
+  },
+  {
+    name: 'accepted-command-refused-at-close',
+    file: 'packages/kontiki/src/replica/client-service.ts',
+    replace: "fail(unknown, failure('unknown', message))",
+    by: "fail(unknown, failure('unavailable', message))",
+    bug: 'a closing leader reports accepted commands as not applied',
+  },
+  {
+    name: 'session-evicted-early',
+    file: 'packages/kontiki/src/state-machine/session-machine.ts',
+    replace: 'this.#timeMs - this.#rules.sessionTimeoutMs)',
+    by: 'this.#timeMs - this.#rules.sessionTimeoutMs / 2)',
+    bug: 'sessions expire after half of their timeout',
+  },
+  {
+    name: 'renewal-despite-proposed-checkpoint',
+    file: 'packages/kontiki/src/store/lease-checkpoints.ts',
+    replace: ' && !this.#proposedLeaseIds.has(leaseId)',
+    by: '',
+    bug: 'a checkpoint in flight shortens a renewed lease',
+  },
 ]
 
 const all = [...sessions, ...service]

@@ -318,4 +318,20 @@ export const mutantsOfSnapshots = [
     bug: 'a snapshot that needs several reads is restored with checksums in its content',
     overrides: { members: true },
   },
+  {
+    name: 'abandoned-snapshot-is-activated',
+    file: 'packages/kontiki/src/portable/journal.ts',
+    replace: 'if (isAbandoned()) return',
+    by: '',
+    bug: 'the state refers to a snapshot whose parts were not written',
+    overrides: { replica: true },
+  },
+  {
+    name: 'snapshot-before-its-entries',
+    file: 'packages/kontiki/src/portable/journal-ports.ts',
+    replace: 'if (!isAbandoned && durableIndex() < lastIndex) return',
+    by: '',
+    bug: 'a snapshot is stored before its entries',
+    overrides: { replica: true },
+  },
 ]
