@@ -1,10 +1,19 @@
 /** A queue with more workers than one page of the store has keys. */
-import { expect, test } from 'vitest'
+import { StoreConnection } from 'kontiki/internal/store-api'
+import { expect, test, vi } from 'vitest'
 import { numbers, open } from './queues.ts'
 
-test('a worker whose key follows those of 10,000 others runs jobs', async () => {
+test('a worker whose key follows those of 10,000 others sees a resume between its pages', async () => {
   const { ada, queue } = open()
   await Promise.all(numbers(10_000).map((n) => ada.put(`_kontiki/queues/q/v1/workers/!${n}`, '')))
+  await queue.pause()
+  const { ask } = StoreConnection.prototype
+  const spy = vi.spyOn(StoreConnection.prototype, 'ask')
+  spy.mockImplementation(async function (this: StoreConnection, query, settings) {
+    const result = await ask.call(this, query, settings)
+    if (result.kind === 'range' && result.more) await queue.resume()
+    return result
+  })
   const errors: unknown[] = []
   void ada.queue('q').work(() => {}, { onError: (error) => errors.push(error) })
   await queue.add(null, { id: 'a' })

@@ -186,3 +186,16 @@ test('a clean stop causes no search for lost jobs', async () => {
   await cluster.run(2000)
   expect(asked.mock.calls.filter(([one]) => one.kind === 'page' && one.limit !== 1)).toEqual([])
 })
+
+test('a worker that stops during a recovery leaves it to the next one at once', async () => {
+  const { cluster, ada, bob, eve, queue } = open()
+  await queue.add(1, { id: 'a', delay: '1h' })
+  void bob.queue('q').work(() => {}, { attempts: 1 })
+  await cluster.run(500)
+  await eve.put('_kontiki/queues/q/v1/running/a', 'lost/1+')
+  intercept(0, hang)
+  void ada.queue('q').work(hang)
+  await cluster.run(500)
+  await ada.close()
+  expect((await queue.get('a', { wait: 5 }))?.state).toBe('failed')
+})

@@ -98,15 +98,19 @@ describe('a shutdown', () => {
 
   test.each([
     ['closes too', 1500, 2000],
+    ['closes during grace', 1500, 2000],
     ['keeps running', 0, 500],
   ])('waits for the job of a worker that %s for %i ms', async (other, leastMs, mostMs) => {
     const { cluster, ada, bob, queue } = open()
-    void bob.queue('q').work(() => cluster.run(2600))
+    const stop = new AbortController()
+    const grace = other === 'closes during grace' ? 20 : 0
+    void bob.queue('q').work(() => cluster.run(2600), { signal: stop.signal, grace })
     await queue.add(null).then(() => cluster.run(500))
+    if (grace > 0) stop.abort()
     void ada.queue('q').work(hang)
     await cluster.run(500)
     const closedAt = cluster.nowMs
-    if (other === 'closes too') void bob.close()
+    if (other !== 'keeps running') void bob.close()
     await ada.close()
     expect(cluster.nowMs - closedAt).toBeGreaterThan(leastMs)
     expect(cluster.nowMs - closedAt).toBeLessThan(mostMs)

@@ -2,7 +2,7 @@
 import { bytesEqual } from '../../base/bytes.ts'
 import type { QueueAccess } from './jobs.ts'
 import { finishing } from './layout.ts'
-import { readPage } from './requests.ts'
+import { readPage, readPages } from './requests.ts'
 
 /** The time between two reads. Within it, the other workers must report that they are closing. */
 const pollMs = 100
@@ -16,10 +16,13 @@ export async function waitForClosingWorkers(
   const { runtime } = connection
   const settings = { consistency: 'stale', timeoutMs: pollMs } as const
   const claims = await readPage(connection, keys.of('running'), null, 1, settings)
-  while (claims.entries.length > 0 && runtime.now() < untilMs) {
+  for (let isNeeded = claims.entries.length > 0; isNeeded && runtime.now() < untilMs; ) {
     await connection.sleep(pollMs, new AbortController().signal)
-    const { entries } = await readPage(connection, keys.of('workers'), null, 0, settings)
-    const others = entries.filter(({ key }) => !bytesEqual(key, ownKey))
-    if (!others.some(({ value }) => bytesEqual(value, finishing))) return
+    isNeeded = false
+    for await (const page of readPages(connection, keys.of('workers'), settings)) {
+      isNeeded ||= page.some(
+        (one) => bytesEqual(one.value, finishing) && !bytesEqual(one.key, ownKey),
+      )
+    }
   }
 }

@@ -1,8 +1,8 @@
 /**
  * Combines the transactions that a worker's concurrent jobs begin together into one transaction,
  * which costs the members far less. If the store refuses it, each is sent again alone. So one job's
- * invalid changes affect no other job. A group also requires that the queue is not paused, so only
- * a claim that is sent alone needs that condition.
+ * invalid changes affect no other job. A group with claims requires that the queue is not paused,
+ * so only a claim that is sent alone needs that condition.
  */
 import { defineLimit } from '../../base/limits.ts'
 import type { Condition, Operation } from '../../store/index.ts'
@@ -19,6 +19,7 @@ const pendingFlushesMax = 2
 interface QueuedTransaction {
   /** Returns the operations. `isRepeated` is true after their group, which may be applied. */
   readonly operationsOf: (isRepeated: boolean) => Operation[]
+  readonly hasClaim: boolean
   readonly resolve: (result: TransactionResult | Promise<TransactionResult>) => void
 }
 
@@ -37,9 +38,13 @@ export class TransactionGroups {
   }
 
   /** Resolves with the result that the operations would have in a transaction of their own. */
-  send(operationsOf: QueuedTransaction['operationsOf']): Promise<TransactionResult> {
+  send(
+    operationsOf: QueuedTransaction['operationsOf'],
+    hasClaim = false,
+  ): Promise<TransactionResult> {
     return new Promise((resolve) => {
-      if (this.#queuedTransactions.push({ operationsOf, resolve }) === 1) this.#flushSoon()
+      if (this.#queuedTransactions.push({ operationsOf, hasClaim, resolve }) === 1)
+        this.#flushSoon()
     })
   }
 
@@ -63,7 +68,10 @@ export class TransactionGroups {
   async #sendTogether(parts: readonly QueuedTransaction[]): Promise<void> {
     this.#signal.throwIfAborted()
     const lists = parts.map(({ operationsOf }) => operationsOf(false))
-    const command = when([...this.#conditions, absent(this.#worker.keys.paused)], lists.flat())
+    const mayClaim = parts.some(({ hasClaim }) => hasClaim)
+      ? [absent(this.#worker.keys.paused)]
+      : []
+    const command = when([...this.#conditions, ...mayClaim], lists.flat())
     const result = asTransaction(await this.#worker.send(command, noTimeout))
     if (!result.succeeded) return this.#sendAlone(parts)
     const rest = [...result.results]

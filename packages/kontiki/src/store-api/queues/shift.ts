@@ -119,10 +119,14 @@ export class Shift {
       )
     } finally {
       const { closed, leaderContact, runtime } = this.#worker.connection
-      const untilMs = runtime.now() + handlerStopMs
-      if (closed.aborted && this.#storedClaims.size > 0) this.#announce(finishing)
+      let untilMs = 0
+      const forgetClose = onAbort(closed, () => {
+        untilMs = runtime.now() + handlerStopMs
+        if (this.#storedClaims.size > 0) this.#announce(finishing)
+      })
       await this.#drain(stopped)
       forget()
+      forgetClose()
       this.#endController.abort()
       if (this.#storedClaims.size + this.#unfinishedRecoveries === 0) this.#announce(cleanStop)
       // The majority does not need a client.
@@ -276,7 +280,7 @@ export class Shift {
     let result: TransactionResult
     let hasEnded = false
     try {
-      result = await this.#groups.send(operationsOf)
+      result = await this.#groups.send(operationsOf, claim !== null)
       hasEnded = result.results[0] !== undefined && asTransaction(result.results[0]).succeeded
     } catch (error) {
       if (!ending?.operation.changes || this.#isOver(error)) throw error
