@@ -32,7 +32,8 @@ const steps: [(journal: Journal) => Promise<void>, string[]][] = [
   [(journal) => journal.save([batch(1, 4, 1)], []), ['0:1111']],
   [(journal) => journal.save([batch(1, 5, 1)], []), ['0:11111']],
   [(journal) => journal.save([batch(2, 3, 2, true)], []), ['0:111', '0:1122']],
-  [(journal) => journal.save([batch(2, 5, 2)], []), ['0:112222']],
+  [(journal) => journal.save([batch(2, 5, 1)], []), ['0:11222']],
+  [(journal) => journal.save([batch(2, 5, 2, true)], []), ['0:1122', '0:112222']],
   [(journal) => journal.saveSnapshot(...snapshotOf(5, 2, 300_000), 'own', () => false), ['5:2']],
   [
     (journal) => journal.save([{ ...batch(3, 21, 1), snapshot: received }], pieces),
