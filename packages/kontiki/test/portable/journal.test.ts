@@ -41,11 +41,11 @@ const steps: [(journal: Journal) => Promise<void>, string[]][] = [
   ],
 ]
 
-/** From the write with this number on, all fail. That `deleteLog` deletes only its first record. */
-function crashing(storage: ReplicaStorage, writesLeft: number): ReplicaStorage {
+/** From the write with this number on, all fail. A torn `deleteLog` deletes its first record. */
+function crashing(storage: ReplicaStorage, writesLeft: number, isTorn: boolean): ReplicaStorage {
   const write = (action: () => unknown, tear = () => {}) => {
     if (writesLeft-- > 0) return void action()
-    tear()
+    if (isTorn) tear()
     throw new Error('crash')
   }
   return {
@@ -62,10 +62,10 @@ function crashing(storage: ReplicaStorage, writesLeft: number): ReplicaStorage {
   }
 }
 
-test('a crash at any write leaves a log from before, within or after that step', async () => {
+test.each([true, false])('a crash at any write leaves a valid log (torn: %s)', async (isTorn) => {
   for (let [writes, hasCrashed] = [1, true]; hasCrashed; writes++) {
     const storage = memoryStorage()
-    const journal = new Journal(crashing(storage, writes), identity)
+    const journal = new Journal(crashing(storage, writes, isTorn), identity)
     await journal.open()
     let allowed: string[] = []
     for (const [step, logs] of steps) {
