@@ -131,6 +131,8 @@ export class Shift {
       if (this.#storedClaims.size + this.#unfinishedRecoveries === 0) this.#announce(cleanStop)
       // The majority does not need a client.
       if (closed.aborted && leaderContact === null) {
+        // After the wait, the majority may be gone.
+        void this.#lease.close()
         await waitForClosingWorkers(this.#worker, this.#workerKey, untilMs).catch(() => {})
       }
     }
