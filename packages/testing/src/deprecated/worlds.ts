@@ -9,8 +9,21 @@ import {
   type WorldServer,
 } from '../sim/index.ts'
 
+/** How long a server counts as disturbed after a fault. */
+const formerGraceMs = 8000
+
+/** @deprecated Ask `faults` of the world. These fields describe the end of the run. */
+export interface FormerServer extends WorldServer {
+  isDamaged: boolean
+  readonly isDisturbed: boolean
+  cuts: number
+  databaseDamagedUntil: number
+  disturb(forMs?: number): void
+}
+
 /** @deprecated Use `options` and `workloads`. */
 export interface FormerWorld extends HostWorld, Pick<HostWorld['options'], 'raft' | 'snapshots'> {
+  readonly servers: readonly FormerServer[]
   /** Fails the run if a command is reported at two indexes. */
   executed(serial: number, index: number): void
   until(pending: () => string | null, everyMs?: number): void
@@ -30,7 +43,23 @@ export interface DiscoveryWorld
   extends FormerWorld,
     Pick<Platform, 'size' | 'replaceAfterMs' | 'names'>,
     Pick<DiscoveryChecks, 'settles'> {
-  readonly instances: readonly WorldServer[]
+  readonly instances: readonly FormerServer[]
+}
+
+function asFormerServer(world: HostWorld, server: WorldServer): FormerServer {
+  const [{ faults }, { name }] = [world, server]
+  const disturb = (forMs = 0): void => {
+    const endMs = world.now + forMs
+    faults.addOutage(name, 'disturbance', () => world.now < endMs)
+  }
+  return Object.assign(server, {
+    isDamaged: faults.mayHaveLostData(name),
+    isDisturbed: !server.isActive || world.now <= faults.healthySince(name) + formerGraceMs,
+    cuts: ['partitions', 'oneWayCuts'].filter((kind) => faults.has(name, kind, Infinity)).length,
+    // These runs have no database.
+    databaseDamagedUntil: -Infinity,
+    disturb,
+  })
 }
 
 export function asFormerWorld(world: HostWorld): FormerWorld {
@@ -44,7 +73,8 @@ export function asFormerWorld(world: HostWorld): FormerWorld {
   }
   const until: FormerWorld['until'] = (...goal) => world.play(world.waitUntil(...goal))
   const recover = (after: string): void => world.play(world.waitForRecovery(after))
-  return Object.assign(world, { raft, snapshots, executed, until, recover })
+  const servers = world.servers.map((server) => asFormerServer(world, server))
+  return Object.assign(world, { servers, raft, snapshots, executed, until, recover })
 }
 
 export function asMembersWorld(world: HostWorld): MembersWorld {
@@ -61,8 +91,8 @@ export function asMembersWorld(world: HostWorld): MembersWorld {
 
 export function asDiscoveryWorld(world: HostWorld): DiscoveryWorld {
   const { size, replaceAfterMs, names } = world.workload(Platform) as Platform
-  const instances = world.servers
+  const former = asFormerWorld(world)
   const checks = world.workload(DiscoveryChecks) as DiscoveryChecks
   const settles = checks.settles.bind(checks)
-  return Object.assign(asFormerWorld(world), { size, replaceAfterMs, names, instances, settles })
+  return Object.assign(former, { size, replaceAfterMs, names, instances: former.servers, settles })
 }

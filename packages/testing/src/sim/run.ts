@@ -187,7 +187,7 @@ function scheduleProposals(world: World): void {
 export interface SummaryCounts extends RunCounts {
   readonly seeds: number
   readonly healedMsMax: number
-  readonly checks: Activity
+  readonly checks?: Activity
   readonly marks: { readonly hit: readonly Mark[] }
 }
 
@@ -229,7 +229,7 @@ export class Summary {
   #accumulate(counts: Omit<SummaryCounts, 'marks'>): void {
     for (const name of summedFields) this[name] += counts[name]
     this.healedMsMax = Math.max(this.healedMsMax, counts.healedMsMax)
-    for (const [name, count] of Object.entries(counts.checks)) {
+    for (const [name, count] of Object.entries(counts.checks ?? {})) {
       this.checks[name] = (this.checks[name] ?? 0) + count
     }
     for (const kind of faultNames) {
