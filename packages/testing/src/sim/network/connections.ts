@@ -160,12 +160,8 @@ export class SimConnections {
   /** The path from one host to another. */
   street(from: string, to: string): HostPath {
     const name = `${from} ${to}`
-    let street = this.#paths.get(name)
-    if (street === undefined) {
-      street = new HostPath()
-      this.#paths.set(name, street)
-    }
-    return street
+    if (!this.#paths.has(name)) this.#paths.set(name, new HostPath())
+    return this.#paths.get(name) as HostPath
   }
 
   #connect(process: SimProcess, address: string, events: ConnectionEvents): Connection {
@@ -285,7 +281,7 @@ export interface SimProcess {
 /** The path from one host to another. While it is blocked, traffic waits there in order. */
 class HostPath {
   blocks = 0
-  #blockedTraffic: (() => void)[] = []
+  readonly #blockedTraffic: (() => void)[] = []
 
   whenUnblocked(action: () => void): void {
     if (this.blocks > 0) this.#blockedTraffic.push(action)
@@ -294,10 +290,7 @@ class HostPath {
 
   unblock(): void {
     this.blocks -= 1
-    if (this.blocks > 0) return
-    const waiting = this.#blockedTraffic
-    this.#blockedTraffic = []
-    for (const action of waiting) action()
+    if (this.blocks <= 0) for (const action of this.#blockedTraffic.splice(0)) action()
   }
 }
 
@@ -322,9 +315,8 @@ class ConnectionEnd implements Connection {
   isOver = false
   /** Whether the `closed` callback has been scheduled or called. */
   #isCloseReported = false
-  #isOpen = false
   /** Sends that wait until the connection is open. */
-  #queuedUntilOpen: (() => void)[] = []
+  readonly #opening = Object.assign(new HostPath(), { blocks: 1 })
   #bytesInFlight = 0
   /** The arrival time of the last data sent. Later data never arrives before it. */
   #lastArrival: Milliseconds = 0
@@ -356,7 +348,7 @@ class ConnectionEnd implements Connection {
     const { bufferBytesMax } = this.#network.options
     if (this.isOver || this.#bytesInFlight + frame.length > bufferBytesMax) return false
     this.#bytesInFlight += frame.length
-    this.#whenOpen(() => this.#send(frame))
+    this.#opening.whenUnblocked(() => this.#send(frame))
     return true
   }
 
@@ -383,8 +375,7 @@ class ConnectionEnd implements Connection {
 
   /** Marks the connection as open, and sends what was waiting for that. */
   flush(): void {
-    this.#isOpen = true
-    for (const action of this.#queuedUntilOpen.splice(0)) action()
+    this.#opening.unblock()
   }
 
   /** Notifies this process, after a delay, that the connection has ended. */
@@ -409,16 +400,11 @@ class ConnectionEnd implements Connection {
   }
 
   #closeWith(error: Error | null): void {
-    this.#whenOpen(() =>
+    this.#opening.whenUnblocked(() =>
       this.#sendThroughUplink(0, () => this.#transmit(() => this.other.handleRemoteClose())),
     )
     this.notifyClosed(error, 0)
     this.#markClosed()
-  }
-
-  #whenOpen(action: () => void): void {
-    if (this.#isOpen) action()
-    else this.#queuedUntilOpen.push(action)
   }
 
   #send(frame: Uint8Array): void {

@@ -5,13 +5,8 @@
  * protocol can use this network.
  */
 import type { Random } from 'kontiki/internal/base/random.js'
-import type {
-  AppendEntriesRequest,
-  AppendEntriesResponse,
-  Message,
-  Milliseconds,
-  ServerId,
-} from 'kontiki/internal/raft'
+import type { Message, Milliseconds } from 'kontiki/internal/raft'
+import { places } from './topology.ts'
 
 export interface NetworkOptions {
   readonly delay: 'even' | 'exponential' | 'twoWays'
@@ -54,19 +49,21 @@ export type SendOutcome = 'sent' | 'lost' | 'cut' | 'held'
 /** Delivers `message` to server `to` after a delay. */
 type Deliver<M> = (to: number, message: M, delayMs: Milliseconds) => void
 
+class LinkState<M> {
+  /** The number of active cuts, which drop messages, and clogs, which hold them. */
+  cuts = 0
+  clogs = 0
+  readonly held: M[] = []
+  lagMs: Milliseconds = 0
+  /** Whether the link works without faults for the rest of the run. */
+  isHealed = false
+}
+
 export class SimNetwork<M = Message> {
   readonly #options: NetworkOptions
   readonly #random: Random
   readonly #deliver: Deliver<M>
-  readonly #servers: number
-  /** For each link, the number of active cuts, which drop messages, and clogs, which hold them. */
-  readonly #cutCounts: Uint16Array
-  readonly #clogCounts: Uint16Array
-  readonly #cloggedMessages: M[][]
-  /** The additional delay of each link. */
-  readonly #lagsMs: Float64Array
-  /** Links that work without faults for the rest of the run. */
-  readonly #isHealed: Uint8Array
+  readonly #links: readonly LinkState<M>[][]
   /**
    * Index of the first server that supports only the course's basic messages (Listing 1). Messages
    * from and to such servers are not repeated: their answers are indistinguishable, so a duplicate
@@ -83,34 +80,28 @@ export class SimNetwork<M = Message> {
     firstForeign: number,
     deliver: Deliver<M>,
   ) {
-    this.#servers = servers
     this.#options = options
     this.#random = random
     this.#deliver = deliver
-    const links = servers * servers
-    this.#cutCounts = new Uint16Array(links)
-    this.#clogCounts = new Uint16Array(links)
-    this.#lagsMs = new Float64Array(links)
-    this.#isHealed = new Uint8Array(links)
     this.#firstForeignServer = firstForeign
-    this.#cloggedMessages = Array.from({ length: links }, () => [])
+    this.#links = places(servers).map(() => places(servers).map(() => new LinkState<M>()))
   }
 
   send(from: number, to: number, message: M): SendOutcome {
-    const link = from * this.#servers + to
-    if (this.#cutCounts[link] !== 0) return 'cut'
-    if (this.#isHealed[link] !== 0) {
+    const link = this.#stateOf({ from, to })
+    if (this.isCut(from, to)) return 'cut'
+    if (link.isHealed) {
       this.#deliver(to, message, this.#drawFaultlessDelay())
       return 'sent'
     }
     const random = this.#random
     const { lossChance, repeatChance } = this.#options
     if (lossChance > 0 && random.chance(lossChance)) return 'lost'
-    if (this.#clogCounts[link] !== 0) {
-      this.#cloggedMessages[link]?.push(message)
+    if (link.clogs !== 0) {
+      link.held.push(message)
       return 'held'
     }
-    this.#deliver(to, message, this.#drawDelay() + (this.#lagsMs[link] as number))
+    this.#deliver(to, message, this.#drawDelay() + link.lagMs)
     const mayRepeat = from < this.#firstForeignServer && to < this.#firstForeignServer
     if (repeatChance > 0 && mayRepeat && random.chance(repeatChance)) {
       this.repeated += 1
@@ -120,59 +111,51 @@ export class SimNetwork<M = Message> {
   }
 
   isCalm(from: number, to: number): boolean {
-    return this.#isHealed[from * this.#servers + to] !== 0
+    return this.#stateOf({ from, to }).isHealed
   }
 
   isCut(from: number, to: number): boolean {
-    return this.#cutCounts[from * this.#servers + to] !== 0
+    return !this.isCalm(from, to) && this.#stateOf({ from, to }).cuts !== 0
   }
 
   cut(links: readonly Link[]): void {
-    for (const link of links) this.#adjustLinkCount(this.#cutCounts, link, 1)
+    for (const link of links) this.#stateOf(link).cuts += 1
   }
 
   mend(links: readonly Link[]): void {
-    for (const link of links) this.#adjustLinkCount(this.#cutCounts, link, -1)
+    for (const link of links) this.#stateOf(link).cuts -= 1
   }
 
   /** Delays the messages of a link by this much more than usual. */
-  lag({ from, to }: Link, ms: Milliseconds): void {
-    this.#lagsMs[from * this.#servers + to] = ms
+  lag(link: Link, ms: Milliseconds): void {
+    this.#stateOf(link).lagMs = ms
   }
 
   clog(links: readonly Link[]): void {
-    for (const link of links) this.#adjustLinkCount(this.#clogCounts, link, 1)
+    for (const link of links) this.#stateOf(link).clogs += 1
   }
 
   /** Removes a clog. The messages held back are delivered, each with its own delay. */
   unclog(links: readonly Link[]): void {
     for (const link of links) {
-      if (this.#adjustLinkCount(this.#clogCounts, link, -1) > 0) continue
-      const held = this.#cloggedMessages[link.from * this.#servers + link.to]
-      if (held === undefined) continue
-      for (const message of held.splice(0)) this.#deliver(link.to, message, this.#drawDelay())
+      const state = this.#stateOf(link)
+      if (--state.clogs !== 0) continue
+      for (const message of state.held.splice(0)) this.#deliver(link.to, message, this.#drawDelay())
     }
   }
 
   /** Removes all faults of these links for the rest of the run. */
   calm(links: readonly Link[]): void {
-    for (const { from, to } of links) {
-      const link = from * this.#servers + to
-      this.#isHealed[link] = 1
-      this.#cutCounts[link] = 0
-      this.#clogCounts[link] = 0
-      for (const message of this.#cloggedMessages[link]?.splice(0) ?? []) {
-        this.#deliver(to, message, this.#drawFaultlessDelay())
-      }
+    for (const link of links) {
+      const state = this.#stateOf(link)
+      state.isHealed = true
+      for (const one of state.held.splice(0))
+        this.#deliver(link.to, one, this.#drawFaultlessDelay())
     }
   }
 
-  #adjustLinkCount(counts: Uint16Array, { from, to }: Link, change: number): number {
-    const link = from * this.#servers + to
-    if (this.#isHealed[link] !== 0) return 0
-    const count = (counts[link] as number) + change
-    counts[link] = count
-    return count
+  #stateOf({ from, to }: Link): LinkState<M> {
+    return this.#links[from]?.[to] as LinkState<M>
   }
 
   #drawFaultlessDelay(): Milliseconds {
@@ -217,11 +200,12 @@ export class RequestShortener {
   /** Returns the request to send: usually `message` itself, sometimes with fewer entries. */
   shorten(message: Message): Message {
     if (message.kind !== 'appendEntriesRequest' || message.entries.length === 0) return message
+    const { from, to, term, requestId } = message
     // Never shorten a request without an id, because its response could not be recognized.
-    if (message.requestId === 0) return message
+    if (requestId === 0) return message
     if (this.#shortenChance === 0 || !this.#random.chance(this.#shortenChance)) return message
     this.count += 1
-    this.#shortenedRequests.add(requestKey(message.from, message))
+    this.#shortenedRequests.add(`${from} ${to} ${term} ${requestId}`)
     const entries = message.entries.slice(0, this.#random.integer(0, message.entries.length - 1))
     return { ...message, entries }
   }
@@ -230,13 +214,7 @@ export class RequestShortener {
   isAnsweredBy(message: Message): boolean {
     if (this.#shortenedRequests.size === 0) return false
     if (message.kind !== 'appendEntriesResponse' || !message.success) return false
-    return this.#shortenedRequests.has(requestKey(message.to, message))
+    const { from, to, term, requestId } = message
+    return this.#shortenedRequests.has(`${to} ${from} ${term} ${requestId}`)
   }
-}
-
-function requestKey(
-  leader: ServerId,
-  { from, to, term, requestId }: AppendEntriesRequest | AppendEntriesResponse,
-): string {
-  return `${leader} ${leader === from ? to : from} ${term} ${requestId}`
 }

@@ -10,7 +10,6 @@ import type {
   Hello,
   Listener,
   Refusal,
-  RefusalCode,
   ServerConnection,
   ServerConnectionEvents,
   ServerDialer,
@@ -55,8 +54,7 @@ export class SimServerConnections {
     return (connection) => {
       let handlers: ConnectionHandlers | null = null
       const greet = (hello: Hello): void => {
-        const { serverId } = hello.from
-        const line = this.#wrapConnection(connection, (bytes) => this.#onSent(id, serverId, bytes))
+        const line = this.#wrapConnection(connection, id, hello.from.serverId)
         const verdict = accept(line, hello)
         if ('code' in verdict) {
           line.refuse(verdict.code, verdict.text)
@@ -96,63 +94,43 @@ export class SimServerConnections {
       arriving: (where) => events.arriving?.(where),
       closed: (error) => events.closed(line.problem ?? connectionProblemOf(error)),
     })
-    const line = this.#wrapConnection(connection, (bytes) =>
-      this.#onSent(process.host, hello.to, bytes),
-    )
+    const line = this.#wrapConnection(connection, process.host, hello.to)
     line.control(hello)
     return line
   }
 
-  #wrapConnection(connection: Connection, sent: (bytes: Uint8Array) => void): ServerLine {
+  #wrapConnection(connection: Connection, from: ServerId, to: ServerId): ServerLine {
     this.#connections.closeIfSilent(connection)
-    return new ServerLine(connection, sent, (control) => {
-      const frame = new Uint8Array(0)
-      this.#controlFrames.set(frame, control)
-      connection.send(frame)
-    })
+    const line: ServerLine = {
+      remote: connection.remote,
+      sendBufferBytes: 0,
+      send: (frame) => {
+        this.#onSent(from, to, frame)
+        return connection.send(frame)
+      },
+      control: (control) => {
+        const frame = new Uint8Array(0)
+        this.#controlFrames.set(frame, control)
+        connection.send(frame)
+      },
+      close: () => connection.close(),
+      refuse: (code, text) => {
+        line.control({ kind: 'refusal', code, text })
+        line.abandon(code, text)
+      },
+      abandon: (code, text) => {
+        line.problem ??= { code, message: text }
+        connection.close()
+      },
+    }
+    return line
   }
 }
 
-class ServerLine implements ServerConnection {
-  readonly sendBufferBytes = 0
-  readonly control: (control: ControlFrame) => void
+interface ServerLine extends ServerConnection {
+  control(control: ControlFrame): void
   /** Why this end closed the connection. */
-  problem: ConnectionProblem | null = null
-  readonly #connection: Connection
-  readonly #onSent: (bytes: Uint8Array) => void
-
-  constructor(
-    connection: Connection,
-    sent: (bytes: Uint8Array) => void,
-    control: (control: ControlFrame) => void,
-  ) {
-    this.#connection = connection
-    this.#onSent = sent
-    this.control = control
-  }
-
-  get remote(): string {
-    return this.#connection.remote
-  }
-
-  send(frame: Uint8Array): boolean {
-    this.#onSent(frame)
-    return this.#connection.send(frame)
-  }
-
-  close(): void {
-    this.#connection.close()
-  }
-
-  refuse(code: RefusalCode, text: string): void {
-    this.control({ kind: 'refusal', code, text })
-    this.abandon(code, text)
-  }
-
-  abandon(code: RefusalCode, text: string): void {
-    this.problem ??= { code, message: text }
-    this.#connection.close()
-  }
+  problem?: ConnectionProblem
 }
 
 function connectionProblemOf(error: Error | null): ConnectionProblem | null {
