@@ -20,17 +20,6 @@ export interface DiskOptions {
   readonly loss: SectorLossChances
 }
 
-/** An error that the disk or the operating system reports. */
-class DiskError extends Error {
-  override readonly name = 'DiskError'
-  readonly code: 'EIO' | 'ENOSPC'
-
-  constructor(code: 'EIO' | 'ENOSPC', doing: string) {
-    super(`${code}: simulated, ${doing}`)
-    this.code = code
-  }
-}
-
 /** Thrown to abort a synchronous disk call during which the simulated process has crashed. */
 export class ProcessEnded extends Error {
   override readonly name = 'ProcessEnded'
@@ -92,10 +81,10 @@ export class SimDisk {
   }
 
   /** Creates an error to report to the process, and counts it. */
-  error(code: 'EIO' | 'ENOSPC', doing: string): DiskError {
+  error(code: 'EIO' | 'ENOSPC', doing: string): Error & { readonly code: typeof code } {
     this.injectedErrors += 1
     this.#hasReportedFailure ||= code === 'EIO'
-    return new DiskError(code, doing)
+    return Object.assign(new Error(`${code}: simulated, ${doing}`), { name: 'DiskError', code })
   }
 
   /** Whether an operation will fail, or one of the running process has failed. */
@@ -155,18 +144,14 @@ export class SimDisk {
 
   /** Completes an operation whose time has passed, unless the disk hangs. */
   completeUnlessHung(operation: DiskOperation): void {
-    if (this.isHung) {
-      this.#hungOperations.push(operation)
-      return
-    }
-    if (this.#inProgress.delete(operation)) operation.finish()
+    if (this.isHung) this.#hungOperations.push(operation)
+    else if (this.#inProgress.delete(operation)) operation.finish()
   }
 
   /** Ends a hang, and completes the operations that were held, one after the other. */
   unhang(): void {
     this.isHung = false
-    const held = this.#hungOperations
-    this.#hungOperations = []
+    const held = this.#hungOperations.splice(0)
     for (const operation of held) operation.schedule(0, () => this.completeUnlessHung(operation))
   }
 
@@ -215,18 +200,12 @@ export class SimDisk {
    */
   flipBit(part: string = ''): string | null {
     const written = [...this.files].filter(([name, { size }]) => size > 0 && name.includes(part))
-    const names = written.map(([name]) => name)
-    if (names.length === 0) return null
-    const name = this.random.pick(names)
-    const file = this.files.get(name) as SectorFile
+    if (written.length === 0) return null
+    const [name, file] = this.random.pick(written)
     // A segment is mostly zeros, so half of the flips aim at the part that has data.
-    const bytes = file.read()
-    let end = bytes.length
-    while (end > 0 && bytes[end - 1] === 0) end -= 1
-    const position = this.random.integer(
-      0,
-      (this.random.chance(0.5) && end > 0 ? end : bytes.length) - 1,
-    )
+    const last = file.read().findLastIndex((byte) => byte !== 0)
+    const aimsAtData = this.random.chance(0.5) && last >= 0
+    const position = this.random.integer(0, aimsAtData ? last : file.size - 1)
     const bit = this.random.integer(0, 7)
     file.flipBit(position, bit)
     return `${name} at ${position}, bit ${bit}`

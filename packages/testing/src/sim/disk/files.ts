@@ -172,130 +172,93 @@ function* sectorsOf(position: number, length: number): Generator<number> {
   for (let at = firstSector(position); at * sectorBytes < position + length; at++) yield at
 }
 
-// Snapshot files. One class writes under a temporary name and then renames the file, and the other
-// class reads. Renaming a file does not make its content durable.
-
-type Done = (error: Error | null) => void
-
-export class SimTemporaryFile implements TemporaryFile {
-  readonly #disk: SimDisk
-  readonly #schedule: Schedule
-  readonly #temporaryName: string
-  readonly #file: SectorFile = new SectorFile(new Uint8Array(0))
-  #isPublished = false
-  readonly #writes = { begun: 0, done: 0, synced: 0 }
-
-  constructor(disk: SimDisk, schedule: Schedule, temporary: string) {
-    if (disk.lacksSpaceFor(1)) throw disk.error('ENOSPC', `making ${temporary}`)
-    this.#disk = disk
-    this.#schedule = schedule
-    this.#temporaryName = temporary
-    disk.files.set(temporary, this.#file)
-  }
-
-  write(bytes: readonly Uint8Array[], position: number, done: Done): void {
-    const disk = this.#disk
-    const put = (share: number): void => writeSomeSectors(disk, this.#file, bytes, position, share)
-    const end = position + bytes.reduce((sum, { length }) => sum + length, 0)
-    this.#writes.begun += 1
-    const finish = (): void => {
-      this.#writes.done += 1
-      const lacksRoom = disk.lacksSpaceFor(end - this.#file.size)
-      const isBroken = lacksRoom || disk.takeFailure()
-      put(isBroken ? disk.random.float() : 1)
-      done(isBroken ? disk.error(lacksRoom ? 'ENOSPC' : 'EIO', 'writing a temporary file') : null)
-    }
-    const abandon = (): void => put(disk.random.float())
-    disk.begin({ schedule: this.#schedule, finish, abandon }, disk.writeMs())
-  }
-
-  read(position: number, length: number): Uint8Array {
-    if (this.#disk.isUnreadable) throw this.#disk.error('EIO', `reading ${this.#temporaryName}`)
-    return readAt(this.#file, position, length)
-  }
-
-  sync(done: Done): void {
-    const disk = this.#disk
-    const [{ size }, writesDone] = [this.#file, this.#writes.done]
-    const finish = (): void => {
-      if (disk.takeFailure()) {
-        this.#file.syncFails(0, size)
-        done(disk.error('EIO', 'syncing a temporary file'))
-        return
+/** Creates a snapshot's file under a temporary name. Renaming does not make its content durable. */
+export function openTemporary(disk: SimDisk, schedule: Schedule, temporary: string): TemporaryFile {
+  if (disk.lacksSpaceFor(1)) throw disk.error('ENOSPC', `making ${temporary}`)
+  const file = new SectorFile(new Uint8Array(0))
+  const writes = { begun: 0, done: 0, synced: 0 }
+  let isPublished = false
+  disk.files.set(temporary, file)
+  return {
+    write(bytes, position, done) {
+      const put = (share: number): void => writeSomeSectors(disk, file, bytes, position, share)
+      const end = position + bytes.reduce((sum, { length }) => sum + length, 0)
+      writes.begun += 1
+      const finish = (): void => {
+        writes.done += 1
+        const lacksRoom = disk.lacksSpaceFor(end - file.size)
+        const isBroken = lacksRoom || disk.takeFailure()
+        put(isBroken ? disk.random.float() : 1)
+        done(isBroken ? disk.error(lacksRoom ? 'ENOSPC' : 'EIO', 'writing a temporary file') : null)
       }
-      this.#writes.synced = Math.max(this.#writes.synced, writesDone)
-      if (!disk.isLying) this.#file.sync(0, size)
-      done(null)
-    }
-    const abandon = (): void => {
-      if (disk.random.chance(0.5)) this.#file.sync(0, size)
-    }
-    disk.begin({ schedule: this.#schedule, finish, abandon }, disk.syncMs())
-  }
-
-  publish(name: string, done: Done): void {
-    requireRule('a file is synced before it is renamed', this.#writes.synced === this.#writes.begun)
-    const disk = this.#disk
-    const rename = (): void => {
-      disk.files.delete(this.#temporaryName)
-      disk.files.set(name, this.#file)
-    }
-    const finish = (): void => {
-      const isBroken = disk.takeFailure()
-      if (!isBroken || disk.random.chance(0.5)) rename()
-      this.#isPublished = true
-      done(isBroken ? disk.error('EIO', `publishing ${name}`) : null)
-    }
-    const abandon = (): void => {
-      if (disk.random.chance(0.5)) rename()
-    }
-    disk.begin({ schedule: this.#schedule, finish, abandon }, disk.syncMs())
-  }
-
-  close(): void {
-    const { files } = this.#disk
-    if (!this.#isPublished && files.get(this.#temporaryName) === this.#file)
-      files.delete(this.#temporaryName)
+      const abandon = (): void => put(disk.random.float())
+      disk.begin({ schedule, finish, abandon }, disk.writeMs())
+    },
+    read(position, length) {
+      if (disk.isUnreadable) throw disk.error('EIO', `reading ${temporary}`)
+      return readAt(file, position, length)
+    },
+    sync(done) {
+      const [{ size }, writesDone] = [file, writes.done]
+      const finish = (): void => {
+        if (disk.takeFailure()) {
+          file.syncFails(0, size)
+          done(disk.error('EIO', 'syncing a temporary file'))
+          return
+        }
+        writes.synced = Math.max(writes.synced, writesDone)
+        if (!disk.isLying) file.sync(0, size)
+        done(null)
+      }
+      const abandon = (): void => {
+        if (disk.random.chance(0.5)) file.sync(0, size)
+      }
+      disk.begin({ schedule, finish, abandon }, disk.syncMs())
+    },
+    publish(name, done) {
+      requireRule('a file is synced before it is renamed', writes.synced === writes.begun)
+      const rename = (): void => {
+        disk.files.delete(temporary)
+        disk.files.set(name, file)
+      }
+      const finish = (): void => {
+        const isBroken = disk.takeFailure()
+        if (!isBroken || disk.random.chance(0.5)) rename()
+        isPublished = true
+        done(isBroken ? disk.error('EIO', `publishing ${name}`) : null)
+      }
+      const abandon = (): void => {
+        if (disk.random.chance(0.5)) rename()
+      }
+      disk.begin({ schedule, finish, abandon }, disk.syncMs())
+    },
+    close() {
+      if (!isPublished && disk.files.get(temporary) === file) disk.files.delete(temporary)
+    },
   }
 }
 
-export class SimReadFile implements ReadFile {
-  readonly size: number
-  readonly #disk: SimDisk
-  readonly #schedule: Schedule
-  readonly #file: SectorFile
-  #isClosed = false
-
-  constructor(disk: SimDisk, schedule: Schedule, file: SectorFile) {
-    if (disk.isUnreadable) throw disk.error('EIO', 'opening a file to read')
-    this.#disk = disk
-    this.#schedule = schedule
-    this.#file = file
-    this.size = file.size
-  }
-
-  readNow(position: number, length: number): Uint8Array {
-    if (this.#disk.isUnreadable) throw this.#disk.error('EIO', 'reading')
-    return readAt(this.#file, position, length)
-  }
-
-  read(
-    position: number,
-    length: number,
-    done: (error: Error | null, bytes: Uint8Array | null) => void,
-  ): void {
-    requireRule('a closed file is not used', !this.#isClosed)
-    const disk = this.#disk
-    const finish = (): void => {
-      if (disk.isUnreadable) done(disk.error('EIO', 'reading'), null)
-      else if (position + length > this.#file.size) done(new Error('the file ends early'), null)
-      else done(null, readAt(this.#file, position, length))
-    }
-    disk.begin({ schedule: this.#schedule, finish, abandon: () => {} }, disk.writeMs())
-  }
-
-  close(): void {
-    this.#isClosed = true
+export function openReadFile(disk: SimDisk, schedule: Schedule, file: SectorFile): ReadFile {
+  if (disk.isUnreadable) throw disk.error('EIO', 'opening a file to read')
+  let isClosed = false
+  return {
+    size: file.size,
+    readNow(position, length) {
+      if (disk.isUnreadable) throw disk.error('EIO', 'reading')
+      return readAt(file, position, length)
+    },
+    read(position, length, done) {
+      requireRule('a closed file is not used', !isClosed)
+      const finish = (): void => {
+        if (disk.isUnreadable) done(disk.error('EIO', 'reading'), null)
+        else if (position + length > file.size) done(new Error('the file ends early'), null)
+        else done(null, readAt(file, position, length))
+      }
+      disk.begin({ schedule, finish, abandon: () => {} }, disk.writeMs())
+    },
+    close() {
+      isClosed = true
+    },
   }
 }
 

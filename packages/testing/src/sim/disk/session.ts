@@ -10,15 +10,7 @@ import {
   temporarySuffix,
 } from 'kontiki/internal/ports'
 import { ProcessEnded, type Schedule, type SimDisk } from './disk.ts'
-import {
-  requireRule,
-  SectorFile,
-  SimReadFile,
-  SimTemporaryFile,
-  writeSomeSectors,
-} from './files.ts'
-
-type Done = (error: Error | null) => void
+import { openReadFile, openTemporary, requireRule, SectorFile, writeSomeSectors } from './files.ts'
 
 export class DiskSession implements Disk {
   readonly path: string
@@ -41,7 +33,7 @@ export class DiskSession implements Disk {
   }
 
   open(name: string): DiskFile {
-    return new OpenFile(this.#disk, this.#file(name), this.#schedule)
+    return openFile(this.#disk, this.#file(name), this.#schedule)
   }
 
   create(name: string, head: Uint8Array, size: number): void {
@@ -67,7 +59,7 @@ export class DiskSession implements Disk {
       } else {
         const file = new SectorFile(padWithZeros(head, size))
         disk.files.set(name, file)
-        done(null, new OpenFile(disk, file, this.#schedule))
+        done(null, openFile(disk, file, this.#schedule))
       }
     }
     const abandon = (): void => leavePartlyCreated(disk, name, head, size)
@@ -106,7 +98,7 @@ export class DiskSession implements Disk {
     rename()
   }
 
-  removeLater(name: string, done: Done): void {
+  removeLater(name: string, done: (error: Error | null) => void): void {
     const disk = this.#disk
     const finish = (): void => {
       if (disk.takeFailure()) {
@@ -123,11 +115,11 @@ export class DiskSession implements Disk {
   }
 
   createTemporary(temporary: string): TemporaryFile {
-    return new SimTemporaryFile(this.#disk, this.#schedule, temporary)
+    return openTemporary(this.#disk, this.#schedule, temporary)
   }
 
   openToRead(name: string): ReadFile {
-    return new SimReadFile(this.#disk, this.#schedule, this.#file(name))
+    return openReadFile(this.#disk, this.#schedule, this.#file(name))
   }
 
   /** Whether the disk lacks the space to replace the file `name` with one of `size` bytes. */
@@ -150,47 +142,23 @@ export class DiskSession implements Disk {
   }
 }
 
-class OpenFile implements DiskFile {
-  readonly #disk: SimDisk
-  readonly #file: SectorFile
-  readonly #schedule: Schedule
-  readonly #writesInFlight = new Set<{ readonly start: number; readonly end: number }>()
-  #isClosed = false
-
-  constructor(disk: SimDisk, file: SectorFile, schedule: Schedule) {
-    this.#disk = disk
-    this.#file = file
-    this.#schedule = schedule
-  }
-
-  writeDurably(bytes: readonly Uint8Array[], position: number, done: Done): void {
-    this.#scheduleWrite(bytes, position, true, done)
-  }
-
-  write(bytes: readonly Uint8Array[], position: number, done: Done): void {
-    this.#scheduleWrite(bytes, position, false, done)
-  }
-
-  #scheduleWrite(
-    bytes: readonly Uint8Array[],
-    position: number,
-    isDurable: boolean,
-    done: Done,
-  ): void {
-    requireRule('a closed file is not used', !this.#isClosed)
-    const disk = this.#disk
-    const file = this.#file
-    const range = { start: position, end: position + totalLength(bytes) }
-    const others = [...this.#writesInFlight]
+function openFile(disk: SimDisk, file: SectorFile, schedule: Schedule): DiskFile {
+  const writesInFlight = new Set<{ readonly start: number; readonly end: number }>()
+  let isClosed = false
+  const write = (isDurable: boolean, ...[bytes, position, done]: Parameters<DiskFile['write']>) => {
+    const length = bytes.reduce((sum, piece) => sum + piece.length, 0)
+    requireRule('a closed file is not used', !isClosed)
+    const range = { start: position, end: position + length }
+    const others = [...writesInFlight]
     const isApart = others.every(({ start, end }) => end <= range.start || range.end <= start)
     requireRule('two writes in flight do not overlap', isApart)
-    this.#writesInFlight.add(range)
+    writesInFlight.add(range)
     const finish = (): void => {
-      this.#writesInFlight.delete(range)
-      const lacksRoom = disk.copiesOnWrite && disk.lacksSpaceFor(totalLength(bytes))
+      writesInFlight.delete(range)
+      const lacksRoom = disk.copiesOnWrite && disk.lacksSpaceFor(length)
       if (lacksRoom || disk.takeFailure()) {
         writeSomeSectors(disk, file, bytes, position, disk.random.float())
-        if (isDurable) file.syncFails(position, totalLength(bytes))
+        if (isDurable) file.syncFails(position, length)
         done(disk.error(lacksRoom ? 'ENOSPC' : 'EIO', isDurable ? 'writing durably' : 'writing'))
         return
       }
@@ -204,11 +172,14 @@ class OpenFile implements DiskFile {
     }
     const abandon = (): void => writeSomeSectors(disk, file, bytes, position, disk.random.float())
     const takesMs = isDurable ? disk.syncMs() : disk.writeMs()
-    disk.begin({ schedule: this.#schedule, finish, abandon }, takesMs)
+    disk.begin({ schedule, finish, abandon }, takesMs)
   }
-
-  close(): void {
-    this.#isClosed = true
+  return {
+    write: (...given) => write(false, ...given),
+    writeDurably: (...given) => write(true, ...given),
+    close() {
+      isClosed = true
+    },
   }
 }
 
@@ -233,8 +204,4 @@ function padWithZeros(head: Uint8Array, size: number): Uint8Array {
   const bytes = new Uint8Array(size)
   bytes.set(head)
   return bytes
-}
-
-function totalLength(pieces: readonly Uint8Array[]): number {
-  return pieces.reduce((sum, { length }) => sum + length, 0)
 }
