@@ -24,6 +24,7 @@ import type { TraceEvent } from './trace/trace.ts'
 import type { Failure } from './world/failure.ts'
 import { RaftNemesis } from './world/nemesis.ts'
 import { type FaultKind, type HostRunKind, hostRunKinds, type RunOptions } from './world/options.ts'
+import { verify } from './world/rules.ts'
 import type { Proposal } from './world/workload.ts'
 import { World } from './world/world.ts'
 
@@ -151,14 +152,8 @@ function runPhases(world: World, nemesis: RaftNemesis): Milliseconds | null {
 }
 
 /** Whether the overrides select only additional simulations, without that of the Raft core. */
-function skipsCoreSimulation({
-  members,
-  discovery,
-  onDisk,
-  programs,
-  replica,
-}: Overrides): boolean {
-  return [members, discovery, onDisk, programs, replica].includes(true)
+function skipsCoreSimulation(overrides: Overrides): boolean {
+  return ([...hostRunKinds, 'programs', 'replica'] as const).some((one) => overrides[one] === true)
 }
 
 function includesHostRun(kind: HostRunKind, seed: number, overrides: Overrides): boolean {
@@ -289,8 +284,8 @@ export function checkHistory(world: World): void {
     returnTime: world.now,
   })
   const result = check(commandLogModel('growing'), historyFromIntervals(intervals))
-  if (result.verdict === 'ok') return
-  world.fail('linearizability', `the history of ${proposals.length} proposals is ${result.verdict}`)
+  const what = `the history of ${proposals.length} proposals is ${result.verdict}`
+  verify(world, 'the proposals are linearizable', result.verdict !== 'ok' && what)
 }
 
 function intervalOf(proposal: Proposal): AppendInterval {

@@ -8,6 +8,7 @@ const guarantees = {
   'a read waits for open commit offers': 'linearizability',
   'a voter respects the lease': 'linearizability',
   'a read sees all earlier entries': 'linearizability',
+  'the proposals are linearizable': 'linearizability',
   'a leader with a quorum answers reads': 'liveness',
   'a healed quorum recovers': 'liveness',
   'an undisturbed leader stays': 'liveness',
