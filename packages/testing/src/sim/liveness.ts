@@ -5,15 +5,10 @@
  * leader, it must also stay leader.
  */
 import type { Random } from 'kontiki/internal/base/random.js'
-import { isJoint, type Milliseconds } from 'kontiki/internal/raft'
+import { type Configuration, isJoint, isMember, type Milliseconds } from 'kontiki/internal/raft'
 import { among, bothWays, oneWay, splitOffServer } from './network/topology.ts'
 import type { Probe } from './world/clients.ts'
-import {
-  currentConfiguration,
-  drawHealedServers,
-  formsQuorum,
-  membersAmong,
-} from './world/damage-policy.ts'
+import { drawHealedServers, formsQuorum } from './world/damage-policy.ts'
 import type { SimServer } from './world/machine.ts'
 import { verify } from './world/rules.ts'
 import { ttlSecondsMax } from './world/sim-client.ts'
@@ -83,9 +78,9 @@ export function runLiveness(world: World): Milliseconds | null {
   world.director = restartingDirector(world, healed)
   const healedMs = awaitRecovery(world, random, healed)
   // A removed server that has not learned of its removal may still start an election.
-  const members = membersAmong(healed, currentConfiguration(world, currentLeader(world)))
+  const areMembers = healed.every(({ id }) => isMember(currentConfiguration(world), id))
   const isQuiet = rest.every(({ id }) => silencingFaults.some((way) => world.faults.has(id, way)))
-  if (healedMs !== null && isQuiet && members.length === healed.length) {
+  if (healedMs !== null && isQuiet && areMembers) {
     requireStableLeader(world, random.pick(healed))
     if (world.clients !== null) requireEndOfLeases(world)
   }
@@ -231,6 +226,11 @@ function currentLeader(world: World): SimServer | null {
   return leaders.sort((a, b) => termOf(b) - termOf(a))[0] ?? null
 }
 
+/** The configuration in use: the leader's, or the newest committed one. */
+function currentConfiguration(world: World): Configuration {
+  return currentLeader(world)?.state?.configuration ?? world.checkers.committedConfiguration()
+}
+
 /**
  * Whether the cluster has recovered: a test command is committed, every healed member has applied
  * it, and none of them has unanswered requests.
@@ -247,8 +247,9 @@ function hasRecovered(
   const probe = probes.find(({ status }) => status === 'committed')
   if (probe === undefined) return false
   const leader = currentLeader(world)
-  const configuration = currentConfiguration(world, leader)
-  const asked = membersAmong(healed, configuration)
+  const configuration = currentConfiguration(world)
+  // Removed servers receive no more messages.
+  const asked = healed.filter(({ id }) => isMember(configuration, id))
   const isDone = ({ life }: SimServer): boolean => {
     return life !== null && life.state.lastApplied >= probe.index && life.pendingCount === 0
   }

@@ -54,8 +54,12 @@ type DrawStrength = (kind: FaultKind) => number
 /** Draws all options of a run before it begins. */
 export function drawOptions(random: Random, overrides: Overrides): RunOptions {
   const servers = overrides.servers ?? random.pick([1, 2, 3, 3, 3, 4, 5, 5, 5, 6, 7])
-  const foreign = drawForeignCount(random, servers, overrides)
-  const workload = drawWorkloadKind(random, foreign, overrides)
+  const drawnForeign = random.chance(0.15) ? random.integer(1, servers) : 0
+  const drawnWorkload = random.chance(0.15) ? 'commands' : 'sessions'
+  // Servers of another implementation do not support sessions.
+  const usualForeign = overrides.workload === 'sessions' ? 0 : drawnForeign
+  const foreign = Math.min(servers, overrides.foreign ?? usualForeign)
+  const workload: WorkloadKind = foreign > 0 ? 'commands' : (overrides.workload ?? drawnWorkload)
   const timing = drawLeases(random, foreign, workload)
   const run = { foreign, workload, hasLeases: timing.leaseClockDriftMax !== null }
   const mayHappen = (kind: FaultKind): boolean => {
@@ -95,18 +99,10 @@ export function drawOptions(random: Random, overrides: Overrides): RunOptions {
   const isDrawn = overrides.faults === null && faults.length > 0
   const more = faultsDrawnLast.filter((kind) => isDrawn && mayHappen(kind) && random.chance(0.4))
   const all = [...faults, ...more]
-  return {
-    ...options,
-    raft: {
-      ...options.raft,
-      ...(timing.preVote ? drawPreVoteOptions(random, electionTimeoutMinMs) : {}),
-    },
-    faults: all,
-    strikes: {
-      ...options.strikes,
-      ...drawFaultTimings(random, electionTimeoutMinMs, all, faultsDrawnLast),
-    },
-  }
+  const withPreVote = timing.preVote ? drawPreVoteOptions(random, electionTimeoutMinMs) : {}
+  const raft = { ...options.raft, ...withPreVote }
+  const strikes = drawFaultTimings(random, electionTimeoutMinMs, all, faultsDrawnLast)
+  return { ...options, raft, faults: all, strikes: { ...options.strikes, ...strikes } }
 }
 
 const faultsDrawnFirst = coreFaultNames.filter((kind) => faultNamed(kind).isDrawnLast !== true)
@@ -134,25 +130,7 @@ function drawPreVoteOptions(
   }
 }
 
-function drawForeignCount(
-  random: Random,
-  servers: number,
-  { foreign, workload }: Overrides,
-): number {
-  const drawn = random.chance(0.15) ? random.integer(1, servers) : 0
-  return Math.min(servers, foreign ?? (workload === 'sessions' ? 0 : drawn))
-}
-
-/** Draws the kind of clients. Servers of another implementation do not support sessions. */
-function drawWorkloadKind(random: Random, foreign: number, { workload }: Overrides): WorkloadKind {
-  const drawn = random.chance(0.15) ? 'commands' : 'sessions'
-  return foreign > 0 ? 'commands' : (workload ?? drawn)
-}
-
-interface LeaseOptions {
-  readonly preVote: boolean
-  readonly leaseClockDriftMax: number | null
-}
+type LeaseOptions = Pick<RaftOptions, 'preVote' | 'leaseClockDriftMax'>
 
 function drawLeases(random: Random, foreign: number, kind: WorkloadKind): LeaseOptions {
   const preVote = random.chance(0.6)

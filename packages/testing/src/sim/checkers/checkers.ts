@@ -191,7 +191,7 @@ export class Checkers {
     const log = new LogWithDroppedEntries(id, state.log, this.ledger, this.#knownEntries)
     checkSnapshot(seen, state, this.ledger)
     const change = seen.diffLog(log, state.log.tailIndex - 1)
-    const added = change === null ? noEntries : this.#checkLogChange(seen, log, leader, change)
+    const added = change === null ? [] : this.#checkLogChange(seen, log, leader, change)
     if (leader !== null && seen.role !== leader) this.#checkElection(seen, state, log, leader)
     seen.role = state.role
     if (state.commitIndex > seen.commitIndex) this.#checkNewCommits(seen, state, log)
@@ -319,5 +319,3 @@ function checkSnapshot(seen: CheckedState, { snapshot }: RaftState, ledger: Comm
   seen.snapshotIndex = lastIndex
   requireCommitted(seen.id, lastIndex, snapshot.lastTerm, ledger)
 }
-
-const noEntries: readonly Entry[] = []

@@ -264,27 +264,30 @@ export function checkDurableBeforeSent(
   disk: DurabilityTracker,
   leaderLogOf: (leaderId: ServerId, term: number) => LogView | null,
 ): void {
-  const { from, to, term } = message
+  const { kind, from, to, term } = message
+  const notDurable = (why: string): InvariantError => {
+    const what = `${from} sends ${to} a ${kind} of term ${term}, but ${why}`
+    return new InvariantError('nothing sent before it is durable', what)
+  }
   // These requests promise nothing about the sender's state.
   if (message.kind === 'preVoteRequest' || message.kind === 'readIndexRequest') return
   if (checking('nothing sent before it is durable') && term > disk.currentTerm) {
-    throw notDurableError(message, `its disk is in term ${disk.currentTerm}`)
+    throw notDurable(`its disk is in term ${disk.currentTerm}`)
   }
   switch (message.kind) {
     case 'requestVoteRequest': {
-      if (!disk.preventsOtherVote(term, from))
-        throw notDurableError(message, 'its disk has no vote for itself')
+      if (!disk.preventsOtherVote(term, from)) throw notDurable('its disk has no vote for itself')
       const { lastLogIndex, lastLogTerm } = message
       if (disk.currentTerm > term || disk.holds(lastLogIndex, lastLogTerm)) return
-      throw notDurableError(message, `its disk does not hold ${lastLogIndex}@${lastLogTerm}`)
+      throw notDurable(`its disk does not hold ${lastLogIndex}@${lastLogTerm}`)
     }
     case 'requestVoteResponse':
       if (!message.voteGranted || disk.preventsOtherVote(term, to)) return
-      throw notDurableError(message, `its disk has no vote for ${to} in term ${term}`)
+      throw notDurable(`its disk has no vote for ${to} in term ${term}`)
     case 'appendEntriesRequest':
     case 'installSnapshotRequest':
       if (disk.preventsOtherVote(term, from)) return
-      throw notDurableError(message, `its disk has no vote for itself in term ${term}`)
+      throw notDurable(`its disk has no vote for itself in term ${term}`)
     case 'installSnapshotResponse':
     case 'appendEntriesResponse': {
       const proves = message.kind === 'appendEntriesResponse' ? message.success : true
@@ -293,23 +296,10 @@ export function checkDurableBeforeSent(
       const log = leaderLogOf(to, term)
       const { matchIndex } = message
       if (log === null || disk.currentTerm > term) return
-      if (matchIndex <= log.lastIndex) {
-        if (disk.holds(matchIndex, log.termAt(matchIndex))) return
-      }
-      throw notDurableError(
-        message,
-        `its disk does not hold entry ${matchIndex} as the leader has it`,
-      )
+      if (matchIndex <= log.lastIndex && disk.holds(matchIndex, log.termAt(matchIndex))) return
+      throw notDurable(`its disk does not hold entry ${matchIndex} as the leader has it`)
     }
   }
-}
-
-function notDurableError(message: Message, why: string): InvariantError {
-  const { kind, from, to, term } = message
-  return new InvariantError(
-    'nothing sent before it is durable',
-    `${from} sends ${to} a ${kind} of term ${term}, but ${why}`,
-  )
 }
 
 // Checks that a leader counts only durable entries: neither a peer's matchIndex nor its own

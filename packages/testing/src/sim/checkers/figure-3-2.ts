@@ -356,13 +356,11 @@ export class KnownEntries {
   /** Whether a log that ends with (lastIndex, lastTerm) holds the entry (index, term). */
   isIn(index: LogIndex, term: Term, lastIndex: LogIndex, lastTerm: Term): boolean {
     if (index > lastIndex) return false
-    let at = lastIndex
     let termAt = lastTerm
-    while (at > index) {
+    for (let at = lastIndex; at > index; at--) {
       const known = this.get(at, termAt)
       if (known === null) return false
       termAt = known.prevTerm
-      at -= 1
     }
     return termAt === term
   }
@@ -416,23 +414,15 @@ export class CheckedState {
     this.#epoch = log.epoch
     // Find the common prefix by searching backwards, since only a suffix can have changed.
     let from = Math.min(before.length, log.lastIndex)
-    while (
-      from > 0 &&
-      !isUnchangedEntry(before[from - 1] as Entry, log.entryAt(from), coveredIndex)
-    ) {
-      from -= 1
+    for (; from > 0; from--) {
+      const [old, now] = [before[from - 1] as Entry, log.entryAt(from)]
+      if (old === now || (now.index <= coveredIndex && old.term === now.term)) break
     }
-    const removed = from === before.length ? noEntries : before.splice(from)
+    const removed = before.splice(from)
     for (let index = from + 1; index <= log.lastIndex; index++) before.push(log.entryAt(index))
     return { from: from + 1, removed }
   }
 }
-
-function isUnchangedEntry(before: Entry, now: Entry, coveredIndex: LogIndex): boolean {
-  return before === now || (now.index <= coveredIndex && before.term === now.term)
-}
-
-const noEntries: readonly Entry[] = []
 
 // The committed entries: for each index the entry, and the term of the leader that committed it
 // first. Each server's commitIndex is compared with this record as it advances. Servers may not
@@ -478,9 +468,7 @@ export class CommittedLedger {
    * relies on commit terms never decreasing along the log.
    */
   lastIndexCommittedBefore(term: Term): LogIndex {
-    let index = this.lastIndex
-    while (index > 0 && this.at(index).commitTerm >= term) index -= 1
-    return index
+    return this.#committedEntries.findLastIndex(({ commitTerm }) => commitTerm < term) + 1
   }
 
   /**

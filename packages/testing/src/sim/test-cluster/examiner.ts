@@ -248,12 +248,9 @@ const shownCharsMax = 120
 const shownCharsBefore = 40
 
 function differenceOf(one: Uint8Array, other: Uint8Array): [string, string] {
-  const texts = [utf8Decode(one), utf8Decode(other)]
-  const areTexts = texts.every((text) => text !== null && isPrintable(text))
-  const [first, second] = (areTexts ? texts : [readableHex(one), readableHex(other)]) as [
-    string,
-    string,
-  ]
+  const isText = (bytes: Uint8Array): boolean => !/\p{Cc}/u.test(utf8Decode(bytes) ?? '\0')
+  const show = isText(one) && isText(other) ? utf8Decode : readableHex
+  const [first, second] = [show(one) ?? '', show(other) ?? '']
   let at = 0
   while (at < first.length && first[at] === second[at]) at += 1
   return [excerpt(first, at), excerpt(second, at)]
@@ -264,11 +261,6 @@ function excerpt(text: string, at: number): string {
   const from = text.length <= shownCharsMax ? 0 : Math.max(0, at - shownCharsBefore)
   const shown = text.slice(from, from + shownCharsMax)
   return `${from > 0 ? '…' : ''}${shown}${from + shownCharsMax < text.length ? '…' : ''}`
-}
-
-/** Whether the text has no control characters. */
-function isPrintable(text: string): boolean {
-  return !/\p{Cc}/u.test(text)
 }
 
 /** Formats bytes as hexadecimal, but leaves longer runs of printable characters readable. */

@@ -6,7 +6,6 @@
 
 import { broken } from 'kontiki/internal/base/assert.js'
 import { concatBytes, noBytes } from 'kontiki/internal/base/bytes.js'
-import type { Random } from 'kontiki/internal/base/random.js'
 import type { ClientCore, RequestResult } from 'kontiki/internal/client'
 import { defineDiskMachine } from 'kontiki/internal/library'
 import { featuresOfMachine, lostFiles, runnerOf } from 'kontiki/internal/state-machine'
@@ -16,7 +15,7 @@ import { SimFolders } from '../disk/folders.ts'
 import { checking } from '../hosts/checks.ts'
 import type { WorldServer } from '../hosts/server.ts'
 import type { GivenParts } from '../hosts/sim-host.ts'
-import type { Script, Workload } from '../hosts/workload.ts'
+import { type Script, type Workload, WorldPart } from '../hosts/workload.ts'
 import type { HostWorld } from '../hosts/world.ts'
 import type { ClusterProcess } from '../time/process.ts'
 import { bytesOfNumber, LedgerFiles, numberIn } from './ledger-files.ts'
@@ -43,33 +42,24 @@ export function activeVersion(
 /** Caches the ledger's version for each set of active features. It is read after every event. */
 const versionByFeatures = new WeakMap<object, number>()
 
-export class Ledger implements Workload {
-  readonly #world: HostWorld
-  readonly #random: Random
-  readonly #folders: readonly SimFolders<LedgerFiles>[]
+export class Ledger extends WorldPart implements Workload {
+  readonly #random = this.world.random.fork('ledger')
+  readonly #folders = this.world.servers.map(
+    ({ disk }) => new SimFolders(disk, () => new LedgerFiles(disk)),
+  )
   /** The prefix that routes a request to the ledger; empty if the servers have no store. */
-  readonly #prefix: Uint8Array
+  readonly #prefix = this.world.options.hasStore ? machinePrefix(machineName) : noBytes
   /** For each executed serial number: its position from 1, and the version that executed it. */
   readonly #executionsBySerial = new Map<number, { place: number; version: number }>()
   /** Whether the run has an upgrade whose new version has not executed a command yet. */
-  #awaitsNewVersion: boolean
+  #awaitsNewVersion = this.world.options.hasUpgrade
   readonly #reportedAsNotApplied: number[] = []
   #lastSerial = 0
   #unansweredCount = 0
   #acknowledgedPosition = 0
 
-  constructor(world: HostWorld) {
-    this.#world = world
-    this.#random = world.random.fork('ledger')
-    this.#awaitsNewVersion = world.options.hasUpgrade
-    this.#folders = world.servers.map(
-      ({ disk }) => new SimFolders(disk, () => new LedgerFiles(disk)),
-    )
-    this.#prefix = world.options.hasStore ? machinePrefix(machineName) : noBytes
-  }
-
   parts(server: WorldServer, parts: GivenParts, process: ClusterProcess): GivenParts {
-    const { marks, options } = this.#world
+    const { marks, options } = this.world
     const open = (): never => broken('the simulator opens the files itself')
     const ledger = defineDiskMachine({ version: server.version, open })
     const machine = options.hasStore ? memberMachine({ [machineName]: ledger }) : ledger.create()
@@ -93,7 +83,7 @@ export class Ledger implements Workload {
         if (isDeleted) throw lostFiles('were deleted')
       },
       suspended: () => {
-        this.#world.faults.addOutage(server.name, 'machineRepair')
+        this.world.faults.addOutage(server.name, 'machineRepair')
         marks.hit('files on disk replaced after damage')
       },
       quarantining: () => this.#requireOtherIntactCopy(server),
@@ -109,16 +99,16 @@ export class Ledger implements Workload {
 
   ended(server: WorldServer, kind: CrashKind): void {
     if (kind !== 'power' || this.filesOf(server).losePower() === 0) return
-    this.#world.marks.hit('batches on disk lost')
+    this.world.marks.hit('batches on disk lost')
   }
 
   warned(_: WorldServer, code: string, text: string): void {
     if (code !== 'DISK_FULL' || !text.includes('state machine')) return
-    this.#world.marks.hit('batch on disk found no space')
+    this.world.marks.hit('batch on disk found no space')
   }
 
   begin(): void {
-    const world = this.#world
+    const { world } = this
     const options = { attemptTimeoutMs: 150, backoffMostMs: 100, timeoutMs: 3000 }
     if (world.options.kind !== 'onDisk') this.#runClient(world.createClient('d1'), 1500)
     else for (const name of ['d1', 'd2']) this.#runClient(world.createClient(name, options), 200)
@@ -128,7 +118,7 @@ export class Ledger implements Workload {
     if (this.#awaitsNewVersion) return 'version 2 has executed no command'
     if (this.#unansweredCount > 0)
       return `${this.#unansweredCount} requests to the ledger are unanswered`
-    const { deployment, options } = this.#world
+    const { deployment, options } = this.world
     const { size } = this.#executionsBySerial
     for (const server of deployment.members) {
       const { length } = this.filesOf(server).lines
@@ -143,7 +133,7 @@ export class Ledger implements Workload {
 
   /** Stalls the leader's ledger files. The other members must still answer a client in time. */
   *afterRecovery(): Script {
-    const world = this.#world
+    const { world } = this
     const { leader, options, deployment } = world
     if (options.kind !== 'onDisk' || deployment.members.length < 2 || leader === null) return
     checking('a stalled state machine stops no cluster')
@@ -159,7 +149,7 @@ export class Ledger implements Workload {
 
   check(): void {
     const serial = this.#reportedAsNotApplied.find((one) => this.#executionsBySerial.has(one))
-    if (serial) this.#world.fail('promises are kept', `executed command ${serial} got notApplied`)
+    if (serial) this.world.fail('promises are kept', `executed command ${serial} got notApplied`)
   }
 
   /** Sends one command, and waits until it succeeds or fails. */
@@ -167,7 +157,7 @@ export class Ledger implements Workload {
     const results: RequestResult[] = []
     const command = concatBytes([this.#prefix, bytesOfNumber(++this.#lastSerial)])
     client.request(command, {}, (result) => results.push(result))
-    yield* this.#world.waitUntil(() => (results.length > 0 ? null : 'a command is unanswered'))
+    yield* this.world.waitUntil(() => (results.length > 0 ? null : 'a command is unanswered'))
     return results[0] as RequestResult
   }
 
@@ -182,15 +172,15 @@ export class Ledger implements Workload {
   /** Fails the run if the server is about to discard the only files without damage. */
   #requireOtherIntactCopy(server: WorldServer): void {
     // Count only voters: a former member lacks later entries, so no repair can use its files.
-    const voters = this.#world.checkers?.committedConfiguration().voters ?? []
-    const intact = this.#world.servers
+    const voters = this.world.checkers?.committedConfiguration().voters ?? []
+    const intact = this.world.servers
       .filter(({ id }) => voters.includes(id))
       .map((voter) => this.filesOf(voter))
       .filter(({ silentDamage, lines }) => silentDamage === null && lines.length > 0)
     const hasFlawed = this.#folders.some(({ own }) => own.silentDamage !== null)
     if (!checking('a repair keeps the last intact copy', hasFlawed)) return
     if (intact.length !== 1 || intact[0] !== this.filesOf(server)) return
-    this.#world.fail('last whole copy is kept', `${server.id} discards the last intact ledger`)
+    this.world.fail('last whole copy is kept', `${server.id} discards the last intact ledger`)
   }
 
   #checkExecution(server: WorldServer, files: LedgerFiles, serial: number, version: number): void {
@@ -200,17 +190,17 @@ export class Ledger implements Workload {
     }
     if (version > 1 && this.#awaitsNewVersion) {
       this.#awaitsNewVersion = false
-      this.#world.marks.hit('command on disk executed by a new version')
+      this.world.marks.hit('command on disk executed by a new version')
     }
     const first = this.#executionsBySerial.get(serial)
     checking('a command on disk is executed as reported')
     if (first?.place === place && first.version === version) return
     const what = `has executed ${serial} as command ${place} on disk, with version ${version}`
-    this.#world.fail('exactly once', `${server.id} ${what}`)
+    this.world.fail('exactly once', `${server.id} ${what}`)
   }
 
   #runClient(client: ClientCore, pauseMaxMs: number): void {
-    const world = this.#world
+    const { world } = this
     if (world.isHealed && !this.#awaitsNewVersion) return
     for (let count = this.#random.integer(1, 8); count > 0 && this.#unansweredCount < 40; count--) {
       this.#sendRequest(client)
@@ -219,7 +209,7 @@ export class Ledger implements Workload {
   }
 
   #sendRequest(client: ClientCore): void {
-    const world = this.#world
+    const { world } = this
     const [serial, before] = [++this.#lastSerial, this.#acknowledgedPosition]
     const isQuery = this.#random.chance(0.2)
     this.#unansweredCount += 1
@@ -239,7 +229,7 @@ export class Ledger implements Workload {
 
   /** Returns the ledger position in a response; null if the state machine was not active yet. */
   #positionIn(response: Uint8Array): number | null {
-    const { hasStore } = this.#world.options
+    const { hasStore } = this.world.options
     if (hasStore && response[0] !== this.#prefix[0]) return null
     const result = response.subarray(hasStore ? 1 : 0)
     return result.length === 0 ? null : numberIn(result.subarray(1))

@@ -26,24 +26,18 @@ import {
   type StoreSizes,
   StoreUpkeep,
 } from 'kontiki/internal/store'
-import type { ClientRequestMessage } from 'kontiki/internal/wire'
-import { type Consistency, clientRequest } from 'kontiki/internal/wire'
+import { type ClientRequestMessage, type Consistency, clientRequest } from 'kontiki/internal/wire'
 import { requestText } from '../../linearizability/index.ts'
 import { SimConnections, type SimProcess } from '../network/connections.ts'
 import { ClusterProcess } from '../time/process.ts'
-import {
-  type ClientRead,
-  LeaseExpiryCheck,
-  NumberedStoreMachine,
-  SerialOracle,
-} from './client-checks.ts'
+import { LeaseExpiryCheck, NumberedStoreMachine, SerialOracle } from './client-checks.ts'
 import { HistoryRecorder, type ObservedServer, ServiceObserver } from './client-observers.ts'
 import type { SimServer } from './machine.ts'
 import type { ServerProcess } from './process.ts'
 import { PromptReads } from './prompt-reads.ts'
 import { verify } from './rules.ts'
 import { addressOf, SimClient } from './sim-client.ts'
-import { RemoteWatcher, SimWatcher, type StoreHost } from './watchers.ts'
+import { type StoreHost, startWatcher } from './watchers.ts'
 import type { ProposalStatus } from './workload.ts'
 import type { World } from './world.ts'
 
@@ -64,7 +58,6 @@ export class Clients {
   readonly #world: World
   readonly #options: ClientsOptions
   readonly #random: Random
-  readonly #clients: SimClient[] = []
   /** The outcome of each entry on the first server that has applied it. */
   readonly #outcomes: string[] = []
   readonly #history = new HistoryRecorder()
@@ -189,16 +182,12 @@ export class Clients {
   begin(): void {
     for (let number = 1; number <= this.#options.watchers; number++) {
       const random = this.#random.fork(`watcher ${number}`)
-      const hosts = (): StoreHost[] => [...this.#hosts.values()]
       const { history } = this.oracle
-      const name = `w${number}`
-      if (random.chance(0.5)) new SimWatcher(this.#world, name, hosts, history, random).begin()
-      else new RemoteWatcher(this.#world, name, history, random).begin()
+      startWatcher({ world: this.#world, name: `w${number}`, hosts: this.#hosts, history, random })
     }
     for (let number = 1; number <= this.#options.clients; number++) {
       const random = this.#random.fork(`client ${number}`)
       const client = new SimClient(this.#world, `c${number}`, this.#options, this, random)
-      this.#clients.push(client)
       this.#sendBursts(client, random)
     }
   }
@@ -265,7 +254,7 @@ export class Clients {
     consistency: Consistency,
   ): { readonly done: (result: RequestResult) => StoreResult | null } {
     const { oracle } = this
-    const read: ClientRead = { query, consistency, floor: oracle.highestAcknowledgedIndex }
+    const read = { query, consistency, floor: oracle.highestAcknowledgedIndex }
     const what = `${consistency} read`
     this.#trace(client, `${what}: ${requestText(query)}`)
     const recorded =
@@ -478,14 +467,6 @@ function drawService(random: Random, timeoutMs: Milliseconds): GivenServiceOptio
   }
 }
 
-/**
- * Draws the keep-alive interval. It is usually well below the session timeout, and sometimes above
- * it, so that sessions expire.
- */
-export function keepAliveIntervalMs(random: Random, { service }: ClientsOptions): Milliseconds {
-  return (service.sessions?.sessionTimeoutMs ?? 0) * random.pick([0.3, 0.3, 3])
-}
-
 // Creates the client processes and the connections of a run.
 
 /** Maximum number of bytes in flight from one end of a connection. */
@@ -526,7 +507,7 @@ export function longTimeoutClient(world: World, name: string, random: Random): C
       backoffFirstMs: timeoutMs / 10,
       backoffMostMs: timeoutMs,
       // No keep-alives: the liveness check would count their entries as progress.
-      keepAliveIntervalMs: noKeepAliveIntervalMs,
+      keepAliveIntervalMs: 1e9,
     }),
   })
 }
@@ -538,6 +519,3 @@ export interface Probe {
   /** The index at which the command was committed; 0 until then. */
   readonly index: LogIndex
 }
-
-/** Long enough that no keep-alive is ever sent. */
-const noKeepAliveIntervalMs = 1e9

@@ -20,7 +20,7 @@
  *    would make half or more of the voters frail.
  */
 import type { Random } from 'kontiki/internal/base/random.js'
-import { type Configuration, isMember, type ServerId } from 'kontiki/internal/raft'
+import type { Configuration, ServerId } from 'kontiki/internal/raft'
 import { isQuorum } from '../checkers/index.ts'
 import { places } from '../network/topology.ts'
 import type { SimServer } from './machine.ts'
@@ -73,10 +73,7 @@ export function drawHealedServers(
   const { servers, faults, checkers } = world
   const sound = servers.filter(({ id, isEmptied }) => !faults.mayHaveLostData(id) && !isEmptied)
   const possible = checkers.possibleConfigurations()
-  const canGoOn = (some: readonly SimServer[]): boolean => {
-    const ids = new Set(some.map(({ id }) => id))
-    return possible.every((configuration) => isQuorum(configuration, ids))
-  }
+  const canGoOn = (some: SimServer[]): boolean => possible.every((one) => formsQuorum(some, one))
   const most = sound.filter((server) => server !== without)
   const healed: SimServer[] = []
   for (const server of random.shuffle(canGoOn(most) ? most : sound)) {
@@ -84,19 +81,6 @@ export function drawHealedServers(
     healed.push(server)
   }
   return healed.sort((a, b) => a.place - b.place)
-}
-
-/** The configuration in use: the leader's, or the newest committed one. */
-export function currentConfiguration(world: World, leader: SimServer | null): Configuration {
-  return leader?.state?.configuration ?? world.checkers.committedConfiguration()
-}
-
-/** The healed servers that are members. Removed servers receive no more messages. */
-export function membersAmong(
-  healed: readonly SimServer[],
-  configuration: Configuration,
-): readonly SimServer[] {
-  return healed.filter(({ id }) => isMember(configuration, id))
 }
 
 export function formsQuorum(servers: readonly SimServer[], configuration: Configuration): boolean {

@@ -38,47 +38,35 @@ export class Identities {
   }
 
   /** Attaches the sender's identity to a message that it sends. */
-  stamp({ id, incarnation, state }: SimServer, message: Message): void {
-    if (state === null) return
-    this.#stamps.set(message, {
-      from: incarnationClaimOf(id, incarnation, state),
-      expected: incarnationOf(state.configuration, message.to) ?? 0,
-    })
+  stamp(server: SimServer, message: Message): void {
+    if (server.isUp) this.#stamps.set(message, stampOf(server, message.to))
   }
 
   /** Whether the receiver accepts a message. */
-  admits({ id, incarnation, state }: SimServer, message: Message): boolean {
-    if (!this.#hasEmptiedServer || state === null) return true
-    const { from, expected } = this.#stamps.get(message) ?? unknownStamp
-    const us = incarnationClaimOf(id, incarnation, state)
-    const wanted = incarnationOf(state.configuration, message.from) ?? 0
-    return isAccepted(from, expected, us) && isAccepted(us, wanted, from)
+  admits(server: SimServer, message: Message): boolean {
+    if (!this.#hasEmptiedServer || !server.isUp) return true
+    return acceptEachOther(this.#stamps.get(message) ?? unknownStamp, stampOf(server, message.from))
   }
 
-  /**
-   * Returns the incarnation of `other`, as a handshake would report it to `server`. Returns null if
-   * the two servers cannot connect.
-   */
+  /** Returns the incarnation that a handshake with `other` reports; null if the handshake fails. */
   connectedAs(server: SimServer, other: SimServer): number | null {
     if (server.id === other.id) return server.incarnation
-    const { state } = server
-    if (state === null || !other.isActive || other.state === null) return null
-    const us = incarnationClaimOf(server.id, server.incarnation, state)
-    const them = incarnationClaimOf(other.id, other.incarnation, other.state)
-    const wanted = incarnationOf(state.configuration, other.id) ?? 0
-    const expected = incarnationOf(other.state.configuration, server.id) ?? 0
-    const isConnected = isAccepted(us, wanted, them) && isAccepted(them, expected, us)
+    if (!server.isUp || !other.isActive) return null
+    const isConnected = acceptEachOther(stampOf(server, other.id), stampOf(other, server.id))
     return isConnected ? other.incarnation : null
   }
 }
 
-function incarnationClaimOf(id: ServerId, incarnation: number, state: RaftState): IncarnationClaim {
-  const { configurations, commitIndex } = state
-  return {
-    incarnation,
-    committedConfigurationIndex: configurations.committedIndex(commitIndex),
-    isCurrentMember: incarnationOf(configurations.newest, id) === incarnation,
-  }
+function acceptEachOther(a: IncarnationStamp, b: IncarnationStamp): boolean {
+  return isAccepted(a.from, a.expected, b.from) && isAccepted(b.from, b.expected, a.from)
+}
+
+function stampOf({ id, incarnation, state }: SimServer, to: ServerId): IncarnationStamp {
+  const { configuration, configurations, commitIndex } = state as RaftState
+  const committedConfigurationIndex = configurations.committedIndex(commitIndex)
+  const isCurrentMember = incarnationOf(configurations.newest, id) === incarnation
+  const expected = incarnationOf(configuration, to) ?? 0
+  return { from: { incarnation, committedConfigurationIndex, isCurrentMember }, expected }
 }
 
 /**

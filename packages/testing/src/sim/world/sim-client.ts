@@ -24,7 +24,7 @@ import {
   type TransactionRequest,
 } from 'kontiki/internal/store'
 import type { ClusterProcess } from '../time/process.ts'
-import { type Clients, type ClientsOptions, clientProcess, keepAliveIntervalMs } from './clients.ts'
+import { type Clients, type ClientsOptions, clientProcess } from './clients.ts'
 import type { World } from './world.ts'
 
 /** Longest time to live of a lease. */
@@ -168,16 +168,16 @@ export class SimClient {
     this.#seenStore = new ClientStoreView()
     this.#leases = new Set()
     const servers = serverIds.map((id) => ({ id, address: addressOf(id) }))
-    const { client } = this.#options
+    const { client, service } = this.#options
+    // Sometimes the interval is above the session timeout, so that sessions expire.
+    const timeoutMs = service.sessions?.sessionTimeoutMs ?? 0
+    const keepAliveIntervalMs = timeoutMs * random.pick([0.3, 0.3, 3])
     return new ClientCore({
       openChannel: channelsOver(connections.dialer(this.#process)),
       clock: this.#process,
       random,
       servers,
-      options: clientOptions({
-        ...client,
-        keepAliveIntervalMs: keepAliveIntervalMs(random, this.#options),
-      }),
+      options: clientOptions({ ...client, keepAliveIntervalMs }),
       preferred: random.chance(0.5) ? addressOf(random.pick(serverIds)) : null,
       trace: (event) => this.#clients.observer.told(event),
     })

@@ -5,7 +5,6 @@
  */
 import { bytesEqual, utf8Encode } from 'kontiki/internal/base/bytes.js'
 import type { Random } from 'kontiki/internal/base/random.js'
-import type { ClientCore } from 'kontiki/internal/client'
 import type { Milliseconds } from 'kontiki/internal/raft'
 import {
   decodeStoreResult,
@@ -36,192 +35,115 @@ export interface StoreHost {
   readonly machine: StoreMachine
 }
 
-/** The connection of a watcher to one server. */
-interface WatchConnection {
-  readonly host: StoreHost
-  watch: Watch
-  /** Whether reading the watch's next message is already scheduled. */
-  isAwake: boolean
+/** Starts a program that watches inside a server's process, or over the network. */
+export function startWatcher(watcher: Watcher): void {
+  if (watcher.random.chance(0.5)) watchLocally(watcher)
+  else watchRemotely(watcher)
 }
 
-export class SimWatcher {
-  readonly #name: string
-  readonly #world: World
-  readonly #hosts: () => readonly StoreHost[]
-  readonly #random: Random
-  readonly #request: WatchRequest
-  readonly #check: WatchCheck
-  readonly #history: StoreHistory
+interface Watcher {
+  readonly world: World
+  readonly name: string
+  readonly hosts: ReadonlyMap<string, StoreHost>
+  readonly history: StoreHistory
+  readonly random: Random
+}
+
+interface LocalWatcher extends Watcher {
+  readonly request: WatchRequest
+  readonly check: WatchCheck
   /** The time that the watcher needs to process one message. */
-  readonly #processingMs: Milliseconds
-  #connection: WatchConnection | null = null
+  readonly processingMs: Milliseconds
+}
 
-  constructor(
-    world: World,
-    name: string,
-    hosts: () => readonly StoreHost[],
-    history: StoreHistory,
-    random: Random,
-  ) {
-    this.#name = name
-    this.#world = world
-    this.#hosts = hosts
-    this.#history = history
-    this.#random = random
-    this.#processingMs = random.pick([0, 0, 10, 300])
-    this.#request = {
-      keys: drawKeys(random),
-      fromRevision: null,
-      withPrevious: random.chance(0.5),
-      withoutPuts: random.chance(0.1),
-      withoutDeletions: random.chance(0.1),
+/** Watches on one server for a while, then reconnects to a random one, and so on. */
+function watchLocally(watcher: Watcher): void {
+  const { world, hosts, history, random } = watcher
+  const timeoutMs = world.options.raft.electionTimeoutMaxMs as Milliseconds
+  const processingMs = random.pick([0, 0, 10, 300])
+  const request = {
+    keys: drawKeys(random),
+    fromRevision: null,
+    withPrevious: random.chance(0.5),
+    withoutPuts: random.chance(0.1),
+    withoutDeletions: random.chance(0.1),
+  }
+  const check = new WatchCheck(request, history, random.pick([1, 2, 20]))
+  const local = { ...watcher, request, check, processingMs }
+  const begin = (): void => {
+    const active = [...hosts.values()].filter(({ owner }) => owner.isActive)
+    const disconnect = active.length > 0 ? connect(local, random.pick(active)) : null
+    world.later(timeoutMs * random.between(1, 20), () => {
+      disconnect?.()
+      begin()
+    })
+  }
+  begin()
+}
+
+/** Watches on one server, until the returned function is called. */
+function connect(watcher: LocalWatcher, { owner, process, machine }: StoreHost): () => void {
+  const { world, name, history, request, check, processingMs } = watcher
+  let isConnected = true
+  let isReadScheduled = false
+  const failOn = (problem: string | null): void =>
+    verify(world, 'a local watch is complete', problem && `${name} on ${owner.id}: ${problem}`)
+  const open = (): Watch =>
+    machine.watches.open({ ...request, fromRevision: check.nextRevision }, scheduleRead)
+  const scheduleRead = (): void => {
+    if (isReadScheduled || !isConnected) return
+    isReadScheduled = true
+    process.at(world.now + processingMs, takeMessage)
+  }
+  const takeMessage = (): void => {
+    isReadScheduled = false
+    if (!isConnected) return
+    const message = watch.take()
+    if (message === null) failOn(check.progressed(machine.watches.revision))
+    else if (message.kind === 'changes') {
+      failOn(check.reported(message.revision, message.changes, machine.watches.compactRevision))
+    } else if (message.kind === 'compacted') {
+      world.marks.hit('watch overtaken by a compaction')
+      failOn(check.compacted(message.compactRevision))
+      relistAndWatch()
     }
-    this.#check = new WatchCheck(this.#request, history, random.pick([1, 2, 20]))
+    if (message !== null) scheduleRead()
   }
-
-  /** Watches on one server for a while, then reconnects to a random one, and so on. */
-  begin(): void {
-    const hosts = this.#hosts().filter(({ owner }) => owner.isActive)
-    if (hosts.length > 0) this.#connect(this.#random.pick(hosts))
-    const timeoutMs = this.#world.options.raft.electionTimeoutMaxMs as Milliseconds
-    this.#world.later(timeoutMs * this.#random.between(1, 20), () => {
-      this.#disconnect()
-      this.begin()
-    })
+  /** Reads the watched keys again, and starts a new watch after the revision of that read. */
+  const relistAndWatch = (): void => {
+    const query = { ...defaultRange, keys: request.keys }
+    const listed = machine.answer(query)
+    if (listed.kind !== 'range') return
+    const state = history.at(listed.revision)
+    const expected = state && encodeStoreResult(executeInModel(state, query, 0).result)
+    const isRight = expected !== undefined && bytesEqual(expected, encodeStoreResult(listed))
+    if (!isRight) failOn(`it reads wrong keys at revision ${listed.revision}`)
+    check.nextRevision = listed.revision + 1
+    watch = open()
   }
-
-  #connect(host: StoreHost): void {
-    const connection: WatchConnection = { host, watch: this.#openWatch(host), isAwake: false }
-    this.#connection = connection
-    this.#trace(`watches ${host.owner.id} from revision ${this.#check.nextRevision} on`)
-    if (this.#check.nextRevision > 2) this.#world.marks.hit('watch continued on a server')
-    this.#scheduleRead(connection)
-  }
-
-  #openWatch({ machine }: StoreHost): Watch {
-    const request = { ...this.#request, fromRevision: this.#check.nextRevision }
-    return machine.watches.open(request, () => {
-      if (this.#connection !== null) this.#scheduleRead(this.#connection)
-    })
-  }
-
-  #disconnect(): void {
-    const connection = this.#connection
-    this.#connection = null
-    if (connection === null || connection.host.process.isGone) return
-    const { watch, isAwake } = connection
-    if (!isAwake && !watch.isUpToDate) this.#failOnProblem('it was not woken for a change')
+  let watch = open()
+  world.trace.add('client', -1, `watches ${owner.id} from revision ${check.nextRevision} on`, name)
+  if (check.nextRevision > 2) world.marks.hit('watch continued on a server')
+  scheduleRead()
+  return () => {
+    isConnected = false
+    if (process.isGone) return
+    if (!isReadScheduled && !watch.isUpToDate) failOn('it was not woken for a change')
     watch.close()
   }
-
-  #scheduleRead(connection: WatchConnection): void {
-    if (connection.isAwake) return
-    connection.isAwake = true
-    connection.host.process.at(this.#world.now + this.#processingMs, () => {
-      connection.isAwake = false
-      if (this.#connection === connection) this.#takeMessage(connection)
-    })
-  }
-
-  #takeMessage(connection: WatchConnection): void {
-    const { watches } = connection.host.machine
-    const message = connection.watch.take()
-    if (message === null) {
-      this.#failOnProblem(this.#check.progressed(watches.revision))
-      return
-    }
-    if (message.kind === 'changes') {
-      const { revision, changes } = message
-      this.#failOnProblem(this.#check.reported(revision, changes, watches.compactRevision))
-    } else if (message.kind === 'compacted') {
-      this.#world.marks.hit('watch overtaken by a compaction')
-      this.#failOnProblem(this.#check.compacted(message.compactRevision))
-      this.#relistAndWatch(connection)
-    }
-    this.#scheduleRead(connection)
-  }
-
-  /** Reads the watched keys again, and starts a new watch after the revision of that read. */
-  #relistAndWatch(connection: WatchConnection): void {
-    const query = { ...defaultRange, keys: this.#request.keys }
-    const listed = connection.host.machine.answer(query)
-    if (listed.kind !== 'range') return
-    const state = this.#history.at(listed.revision)
-    const expected = state === undefined ? null : executeInModel(state, query, 0).result
-    const isRight =
-      expected !== null && bytesEqual(encodeStoreResult(expected), encodeStoreResult(listed))
-    if (!isRight) this.#failOnProblem(`it reads wrong keys at revision ${listed.revision}`)
-    this.#check.nextRevision = listed.revision + 1
-    connection.watch = this.#openWatch(connection.host)
-  }
-
-  #failOnProblem(problem: string | null): void {
-    const where = this.#connection === null ? '' : ` on ${this.#connection.host.owner.id}`
-    verify(this.#world, 'a local watch is complete', problem && `${this.#name}${where}: ${problem}`)
-  }
-
-  #trace(what: string): void {
-    this.#world.trace.add('client', -1, what, this.#name)
-  }
 }
 
-/** A client that watches the store over the network, as `connectStore` does. */
-export class RemoteWatcher {
-  readonly #name: string
-  readonly #world: World
-  readonly #random: Random
-  readonly #keys: KeyRange
-  readonly #history: StoreHistory
-  readonly #check: WatchCheck
-  #core: ClientCore | null = null
-
-  constructor(world: World, name: string, history: StoreHistory, random: Random) {
-    this.#name = name
-    this.#world = world
-    this.#history = history
-    this.#random = random
-    this.#keys = drawKeys(random)
-    this.#check = new WatchCheck({ ...defaultWatch, keys: this.#keys }, history, 2)
-  }
-
-  /** Watches through one client for a while, then replaces the client, and so on. */
-  begin(): void {
-    const core = longTimeoutClient(this.#world, this.#name, this.#random)
-    this.#core = core
-    this.#pollChanges(core)
-    this.#world.later(this.#timeoutMs * this.#random.between(5, 50), () => {
-      this.#core = null
-      core.close()
-      this.begin()
-    })
-  }
-
-  get #timeoutMs(): Milliseconds {
-    return this.#world.options.raft.electionTimeoutMaxMs as Milliseconds
-  }
-
-  #pollChanges(core: ClientCore): void {
-    if (this.#core !== core) return
-    const from = { revision: this.#check.nextRevision, skip: 0 }
-    const query = encodeStoreRequest({ kind: 'changes', keys: this.#keys, from })
-    core.call('watch', { query }, { timeoutMs: Number.POSITIVE_INFINITY }, (result) => {
-      if (this.#core !== core) return
-      if (result.error !== null) {
-        this.#world.later(this.#timeoutMs, () => this.#pollChanges(core))
-        return
-      }
-      const problem = this.#checkPollResult(decodeStoreResult(result.changes))
-      verify(this.#world, 'a remote watch is complete', problem && `${this.#name}: ${problem}`)
-      this.#pollChanges(core)
-    })
-  }
-
-  #checkPollResult(result: StoreResult | null): string | null {
+/** Watches as `connectStore` does, through one client after another. */
+function watchRemotely({ world, name, history, random }: Watcher): void {
+  const timeoutMs = world.options.raft.electionTimeoutMaxMs as Milliseconds
+  const keys = drawKeys(random)
+  const check = new WatchCheck({ ...defaultWatch, keys }, history, 2)
+  const problemIn = (result: StoreResult | null): string | null => {
     if (result?.kind === 'error' && result.code === 'compacted') {
-      const { compactRevision, revision } = this.#history.last
-      const problem = this.#check.compacted(compactRevision)
+      const { compactRevision, revision } = history.last
+      const problem = check.compacted(compactRevision)
       // A real client would now read the keys again, and watch from the current revision.
-      this.#check.nextRevision = revision + 1
+      check.nextRevision = revision + 1
       return problem
     }
     if (result?.kind !== 'changes') return `it gets the answer ${result?.kind}`
@@ -230,8 +152,31 @@ export class RemoteWatcher {
     const whole = changes.filter(
       ({ modRevision }) => next.skip === 0 || modRevision < next.revision,
     )
-    return this.#check.received(whole) ?? this.#check.progressed(next.revision - 1)
+    return check.received(whole) ?? check.progressed(next.revision - 1)
   }
+  const begin = (): void => {
+    const core = longTimeoutClient(world, name, random)
+    let isClosed = false
+    const poll = (): void => {
+      if (isClosed) return
+      const from = { revision: check.nextRevision, skip: 0 }
+      const query = encodeStoreRequest({ kind: 'changes', keys, from })
+      core.call('watch', { query }, { timeoutMs: Number.POSITIVE_INFINITY }, (result) => {
+        if (isClosed) return
+        if (result.error !== null) return world.later(timeoutMs, poll)
+        const problem = problemIn(decodeStoreResult(result.changes))
+        verify(world, 'a remote watch is complete', problem && `${name}: ${problem}`)
+        poll()
+      })
+    }
+    poll()
+    world.later(timeoutMs * random.between(5, 50), () => {
+      isClosed = true
+      core.close()
+      begin()
+    })
+  }
+  begin()
 }
 
 function drawKeys(random: Random): KeyRange {
