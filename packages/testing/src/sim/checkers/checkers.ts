@@ -185,7 +185,7 @@ export class Checkers {
     const seen = this.#observedState(id)
     const { state } = seen
     if (state === null) return
-    const { disk } = this.#trackedServer(id)
+    const { disk, configurations } = this.#trackedServer(id)
     checkMonotonicState(seen, state)
     const leader = state.role.kind === 'leader' ? state.role : null
     const log = new LogWithDroppedEntries(id, state.log, this.ledger, this.#knownEntries)
@@ -195,19 +195,16 @@ export class Checkers {
     if (leader !== null && seen.role !== leader) this.#checkElection(seen, state, log, leader)
     seen.role = state.role
     if (state.commitIndex > seen.commitIndex) this.#checkNewCommits(seen, state, log)
-    for (const entry of added) this.#checkConfigEntry(id, entry, state, leader)
+    for (const entry of added) {
+      // Record entries of followers too: the leader that appended it may have just stepped down.
+      this.appended.add(entry)
+      const isOwn = leader !== null && entry.term === state.currentTerm
+      if (isOwn) configurations.appended(entry, leader, this.ledger)
+    }
     checkOwnDurableIndex(seen, state, log, disk)
     if (leader !== null) checkMatchIndex(seen, state, leader, log, this.#diskOf)
     checkEarlyCommit(state, log)
     disk.settle()
-  }
-
-  #checkConfigEntry(id: ServerId, entry: Entry, state: RaftState, leader: Leader | null): void {
-    // Record entries of followers too: the leader that appended it may have just stepped down.
-    this.appended.add(entry)
-    const isOwn = leader !== null && entry.term === state.currentTerm
-    if (!isOwn) return
-    this.#trackedServer(id).configurations.appended(entry, leader, this.ledger)
   }
 
   /** The newest committed configuration of the cluster. */

@@ -12,7 +12,6 @@ import {
   type Message,
   type RaftState,
   type ServerId,
-  type Snapshot,
   type Term,
 } from 'kontiki/internal/raft'
 import { type CheckedState, CommittedLedger, type LogView, requireCommitted } from './figure-3-2.ts'
@@ -179,23 +178,20 @@ export class DurabilityTracker {
     if (votedFor !== null && vote === undefined) this.#votes.set(currentTerm, votedFor)
     this.currentTerm = currentTerm
     this.votedFor = votedFor
-    if (batch.snapshot != null) this.#replaceLogBySnapshot(batch.snapshot)
-    if (batch.truncateFrom !== null) {
-      for (const entry of this.#entries.splice(batch.truncateFrom - 1))
-        this.#truncatedInThisEvent.push(entry)
+    const truncate = (from: LogIndex): void => {
+      for (const entry of this.#entries.splice(from - 1)) this.#truncatedInThisEvent.push(entry)
     }
+    if (batch.snapshot != null) {
+      truncate(1)
+      this.#appendSnapshotEntries(batch.snapshot.lastIndex)
+    }
+    if (batch.truncateFrom !== null) truncate(batch.truncateFrom)
     for (const entry of batch.entries) {
       const last = this.#entries.length
       const gap = entry.index !== last + 1 && `saves entry ${entry.index} after entry ${last}`
       verify('durable data is kept', gap && `${this.id} ${gap}`)
       this.#entries.push(entry)
     }
-  }
-
-  /** Replaces the recorded log by the committed entries that the snapshot covers. */
-  #replaceLogBySnapshot({ lastIndex }: Snapshot): void {
-    for (const entry of this.#entries.splice(0)) this.#truncatedInThisEvent.push(entry)
-    this.#appendSnapshotEntries(lastIndex)
   }
 
   #appendSnapshotEntries(lastIndex: LogIndex): void {

@@ -327,16 +327,12 @@ export class KnownEntries {
     return this.#entries[index]?.find(({ entry }) => entry.term === term) ?? null
   }
 
-  /**
-   * Records an entry, and returns the first record with its index and term. Throws if the entry
-   * contradicts that record.
-   */
-  see(id: string, entry: Entry, prevTerm: Term): KnownEntry {
+  /** Records an entry. Throws if it contradicts the first record with its index and term. */
+  see(id: string, entry: Entry, prevTerm: Term): void {
     const known = this.get(entry.index, entry.term)
     if (known === null) {
-      const added = { entry, prevTerm }
-      this.#entries[entry.index] = [added, ...(this.#entries[entry.index] ?? [])]
-      return added
+      this.#entries[entry.index] = [{ entry, prevTerm }, ...(this.#entries[entry.index] ?? [])]
+      return
     }
     const isSame = isSameEntry(known.entry, entry)
     verify(
@@ -350,7 +346,6 @@ export class KnownEntries {
           `server it followed one of term ${known.prevTerm}`,
       )
     }
-    return known
   }
 
   /** Whether a log that ends with (lastIndex, lastTerm) holds the entry (index, term). */

@@ -111,16 +111,32 @@ export class TestServer extends SimHost {
   protected prepare(process: ClusterProcess, random: Random): GivenParts {
     const world = this.#world
     const { id } = this
-    const { machine, ...settings } = this.#hostPlan()
+    const { raft, service, snapshots, snapshotsOn, client, makeMachine } = world.options
+    const machine = makeMachine(id)
+    const plan = {
+      id,
+      start: 'bootstrap',
+      clusterId: '',
+      rebuild: false,
+      segmentBytes,
+      reserveBytes: 0,
+      checkEveryMs: world.options.checkEveryMs,
+      machine,
+      raft,
+      service,
+      snapshots: { ...snapshots, ...snapshotsOn?.(id) },
+      // Use the store's size limit, because only members of a store use this built-in client.
+      client: { ...client, requestBytesMax },
+    } satisfies HostPlan
     const examiner = world.examine(id, machine)
     this.#examiner = examiner
     if (runnerOf(machine).diskRunners().size > 0) {
       this.#closeFiles = world.options.openFiles?.(world, this, runnerOf(machine), process)
     }
     return {
-      plan: { ...settings, machine },
+      plan,
       servers: world.configuration.addresses,
-      data: { ...this.openData(process, settings, random), isNewCluster: this.lives === 1 },
+      data: { ...this.openData(process, plan, random), isNewCluster: this.lives === 1 },
       clientDialer: world.connections.clientDialer(process),
       emit: (name, event) => this.program?.emit(name, event),
       observer: {
@@ -146,25 +162,5 @@ export class TestServer extends SimHost {
     this.#closeFiles?.(kind)
     this.program?.crash(kind)
     this.program = null
-  }
-
-  #hostPlan() {
-    const { id } = this
-    const { raft, service, snapshots, snapshotsOn, client, makeMachine } = this.#world.options
-    return {
-      id,
-      start: 'bootstrap',
-      clusterId: '',
-      rebuild: false,
-      segmentBytes,
-      reserveBytes: 0,
-      checkEveryMs: this.#world.options.checkEveryMs,
-      machine: makeMachine(id),
-      raft,
-      service,
-      snapshots: { ...snapshots, ...snapshotsOn?.(id) },
-      // Use the store's size limit, because only members of a store use this built-in client.
-      client: { ...client, requestBytesMax },
-    } satisfies HostPlan
   }
 }

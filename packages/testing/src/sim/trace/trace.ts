@@ -44,7 +44,6 @@ export interface TraceEvent {
 }
 
 const keptEventsMax = 8192
-const codeByKind = new Map(traceKinds.map((kind, code) => [kind, code]))
 
 export class Trace {
   readonly #now: () => Milliseconds
@@ -66,14 +65,13 @@ export class Trace {
 
   add(kind: TraceKind, server: number, what: unknown, detail: unknown = null): void {
     const time = this.#now()
-    const code = codeByKind.get(kind) as number
     const event = { time, kind, server, what, detail }
     this.#recentEvents[this.#eventCount % keptEventsMax] = event
     this.#eventCount += 1
     this.#floatBits.setFloat64(0, time)
     this.#mixIntoHash(this.#floatBits.getInt32(0))
     this.#mixIntoHash(this.#floatBits.getInt32(4))
-    this.#mixIntoHash(code * 64 + server)
+    this.#mixIntoHash(traceKinds.indexOf(kind) * 64 + server)
     if (kind === 'send' || kind === 'arrive') this.#mixIntoHash((what as Message).term)
     this.#sink?.(event)
   }
@@ -147,18 +145,16 @@ function traceText({ kind, what, detail }: TraceEvent): string {
 
 /** Describes a message in a few characters. */
 function messageText(message: Message): string {
-  const { term } = message
+  const { kind, term } = message
+  const vote = kind.startsWith('preVote') ? 'pre-vote' : 'vote'
+  const transfer = kind === 'requestVoteRequest' && message.isTransfer ? ' transfer' : ''
   switch (message.kind) {
     case 'requestVoteRequest':
-      return `vote? t${term} last ${message.lastLogIndex}@${message.lastLogTerm}${
-        message.isTransfer ? ' transfer' : ''
-      }`
-    case 'requestVoteResponse':
-      return `vote ${message.voteGranted ? 'yes' : 'no'} t${term}`
     case 'preVoteRequest':
-      return `pre-vote? t${term} last ${message.lastLogIndex}@${message.lastLogTerm}`
+      return `${vote}? t${term} last ${message.lastLogIndex}@${message.lastLogTerm}${transfer}`
+    case 'requestVoteResponse':
     case 'preVoteResponse':
-      return `pre-vote ${message.voteGranted ? 'yes' : 'no'} t${term}`
+      return `${vote} ${message.voteGranted ? 'yes' : 'no'} t${term}`
     case 'readIndexRequest':
       return `read index? t${term}`
     case 'readIndexResponse':

@@ -164,26 +164,18 @@ export class Operator implements Deployment {
   }
 
   #changeMembership(server: WorldServer): void {
-    const { random, marks } = this.#world
+    const { random, marks, frail } = this.#world
+    // The server whose disk may lose data must stay a minority of the voters.
+    const keepsFrail = frail !== null && frail.id !== server.id && this.wanted.has(frail.id)
     if (random.chance(0.3)) this.#requestInvalidMember()
     else if (!this.wanted.has(server.id)) this.#addServer(server)
-    else if (this.#mayRemove(server)) {
+    else if (this.wanted.size > (keepsFrail ? 3 : 1)) {
       this.#pursueGoal({ kind: 'remove', id: server.id }, () => {
         this.wanted.delete(server.id)
         server.empty()
         marks.hit('member removed and its directory emptied')
       })
     }
-  }
-
-  /**
-   * Whether a server may be removed. The server whose disk may lose data must stay a minority of
-   * the voters.
-   */
-  #mayRemove({ id }: WorldServer): boolean {
-    const { frail } = this.#world
-    const left = [...this.wanted].filter((other) => other !== id)
-    return left.length >= (frail !== null && left.includes(frail.id) ? 3 : 1)
   }
 
   #rejoin(server: WorldServer): void {

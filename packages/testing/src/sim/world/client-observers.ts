@@ -5,10 +5,10 @@
 
 import { bytesEqual } from 'kontiki/internal/base/bytes.js'
 import type { ClientEvent, RequestResult } from 'kontiki/internal/client'
-import type { Entry, LogIndex, Milliseconds, RaftState } from 'kontiki/internal/raft'
+import type { Entry, LogIndex, RaftState } from 'kontiki/internal/raft'
 import type { Reply } from 'kontiki/internal/replica'
 import { decodeSessionCommand, type Outcome } from 'kontiki/internal/state-machine'
-import type { ClientRequestMessage, RequestOf, ResponseOf } from 'kontiki/internal/wire'
+import type { ClientRequestMessage, RequestOf } from 'kontiki/internal/wire'
 import {
   check,
   diagnose,
@@ -133,7 +133,10 @@ export class ServiceObserver {
           const old = index < leastIndex && `${id} reads at ${index}, after entry ${leastIndex}`
           verify(this.#world, 'a read sees all earlier entries', old)
           checkRead?.(index)
-          this.#recordAnswer(serving, request, response, askedAt)
+          serving.answeredTo = Math.max(serving.answeredTo, index)
+          if (!isStale) this.#markAnswer(serving.state, request.consistency === 'lease', askedAt)
+          else if (index < this.#highestAppliedIndex) this.#marks.hit('stale read was stale')
+          else this.#marks.hit('stale read was fresh')
           if (isEarly && !isStale) this.#marks.hit('read waited for the no-op')
         } else if (this.#world.now > askedAt + this.#world.options.turnMs) {
           this.#marks.hit('waiting read cancelled')
@@ -143,26 +146,12 @@ export class ServiceObserver {
     }
   }
 
-  #recordAnswer(
-    serving: ObservedServer,
-    { consistency }: RequestOf<'query'>,
-    { index }: ResponseOf<'query'>,
-    askedAt: Milliseconds,
-  ): void {
-    const { role, options, configuration } = serving.state
-    serving.answeredTo = Math.max(serving.answeredTo, index)
-    if (consistency === 'stale') {
-      this.#marks.hit(
-        index < this.#highestAppliedIndex ? 'stale read was stale' : 'stale read was fresh',
-      )
-    } else if (role.kind !== 'leader') {
-      this.#marks.hit('read answered by a follower')
-    } else if (consistency === 'lease' && options.leaseClockDriftMax !== null) {
-      const isAtOnce = this.#world.now <= askedAt + 2 * this.#world.options.turnMs
+  #markAnswer({ role, options, configuration }: RaftState, wantsLease: boolean, at: number): void {
+    if (role.kind !== 'leader') this.#marks.hit('read answered by a follower')
+    else if (wantsLease && options.leaseClockDriftMax !== null) {
+      const isAtOnce = this.#world.now <= at + 2 * this.#world.options.turnMs
       if (isAtOnce && configuration.voters.length > 1) this.#marks.hit('read answered by a lease')
-    } else {
-      this.#marks.hit('read answered by the leader')
-    }
+    } else this.#marks.hit('read answered by the leader')
   }
 }
 

@@ -30,7 +30,12 @@ import { type ClientRequestMessage, type Consistency, clientRequest } from 'kont
 import { requestText } from '../../linearizability/index.ts'
 import { SimConnections, type SimProcess } from '../network/connections.ts'
 import { ClusterProcess } from '../time/process.ts'
-import { LeaseExpiryCheck, NumberedStoreMachine, SerialOracle } from './client-checks.ts'
+import {
+  type ClientRead,
+  LeaseExpiryCheck,
+  NumberedStoreMachine,
+  SerialOracle,
+} from './client-checks.ts'
 import { HistoryRecorder, type ObservedServer, ServiceObserver } from './client-observers.ts'
 import type { SimServer } from './machine.ts'
 import type { ServerProcess } from './process.ts'
@@ -187,7 +192,7 @@ export class Clients {
     }
     for (let number = 1; number <= this.#options.clients; number++) {
       const random = this.#random.fork(`client ${number}`)
-      const client = new SimClient(this.#world, `c${number}`, this.#options, this, random)
+      const client = new SimClient(this.#world, `c${number}`, this, random)
       this.#sendBursts(client, random)
     }
   }
@@ -254,7 +259,7 @@ export class Clients {
     consistency: Consistency,
   ): { readonly done: (result: RequestResult) => StoreResult | null } {
     const { oracle } = this
-    const read = { query, consistency, floor: oracle.highestAcknowledgedIndex }
+    const read: ClientRead = { query, consistency, floor: oracle.highestAcknowledgedIndex }
     const what = `${consistency} read`
     this.#trace(client, `${what}: ${requestText(query)}`)
     const recorded =

@@ -48,13 +48,8 @@ export class SimClient {
   /** The leases that this client renews. */
   #leases = new Set<bigint>()
 
-  constructor(
-    world: World,
-    name: string,
-    options: ClientsOptions,
-    clients: Clients,
-    random: Random,
-  ) {
+  constructor(world: World, name: string, clients: Clients, random: Random) {
+    const options = world.options.clients as ClientsOptions
     this.#world = world
     this.name = name
     this.#options = options
