@@ -204,6 +204,18 @@ export function tlsOption(): Option {
     .argParser(tlsFolder)
 }
 
+/** Adds the options with which a command reaches a cluster and logs in. */
+export function withClusterOptions(command: Command): Command {
+  const servers = serversOption().makeOptionMandatory()
+  return command.addOption(servers).addOption(tlsOption()).addOption(userOption())
+}
+
+/** Returns the option for a time limit of up to `maxMs`, with the default `ms`. */
+export function timeoutOption(description: string, ms: number, maxMs: number): Option {
+  const option = new Option('--timeout <time>', description).argParser(duration(1, maxMs))
+  return option.default(ms, durationText(ms))
+}
+
 /** Adds `--discover` to a client command. It looks up the servers once, and sets `--servers`. */
 export function acceptDiscover(command: Command): void {
   const has = (flag: string): boolean => command.options.some(({ long }) => long === flag)

@@ -10,9 +10,7 @@ import {
   accessSettings,
   addressList,
   type ClusterFlags,
-  serversOption,
-  tlsOption,
-  userOption,
+  withClusterOptions,
 } from '../cli/arguments.ts'
 import { printLines } from '../cli/output.ts'
 
@@ -30,12 +28,7 @@ export function accessCommand(): Command {
     'Lists and changes the users and roles of a store. See docs/operations/access.md.',
   )
   const add = (usage: string, description: string): Command => {
-    return access
-      .command(usage)
-      .description(description)
-      .addOption(serversOption().makeOptionMandatory())
-      .addOption(tlsOption())
-      .addOption(userOption())
+    return withClusterOptions(access.command(usage)).description(description)
   }
   add('list', 'Shows the users with their roles, and the roles with their permissions.').action(
     list,

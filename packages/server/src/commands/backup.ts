@@ -36,9 +36,7 @@ import {
   addressList,
   type ClusterFlags,
   serverName,
-  serversOption,
-  tlsOption,
-  userOption,
+  withClusterOptions,
 } from '../cli/arguments.ts'
 import { complain, systemReason } from '../cli/errors.ts'
 import { interruption } from '../cli/signals.ts'
@@ -47,15 +45,12 @@ import { bumpRevisionOption } from './bump-revision.ts'
 import { createDirectory, emptyLogBytes, saveSnapshot, spareBytes } from './new-directory.ts'
 
 export function backupCommand(): Command {
-  return new Command('backup')
+  return withClusterOptions(new Command('backup'))
     .description(
       'Writes a consistent copy of a running cluster to a file. It contains every change that ' +
         'was completed before. `kontiki restore` creates a new cluster from it.',
     )
     .argument('<file>', 'the file to write; an existing one is replaced when the copy is complete')
-    .addOption(serversOption().makeOptionMandatory())
-    .addOption(tlsOption())
-    .addOption(userOption())
     .action(backup)
 }
 
@@ -151,11 +146,7 @@ export function restoreCommand(): Command {
         'server, with its --id. Their number, names and addresses can differ from the old ones.',
     )
     .argument('<file>', "a file of `kontiki backup` or `etcdctl snapshot save`, or etcd's database")
-    .addOption(
-      new Option('--id <name>', 'name of the server, if its settings have one').argParser(
-        serverName,
-      ),
-    )
+    .option('--id <name>', 'name of the server, if its settings have one', serverName)
     .addOption(new Option('--data-dir <dir>', 'the directory to create').makeOptionMandatory())
     .addOption(bumpRevisionOption())
     .action((file: string, given: RestoreFlags) => restore(file, given))

@@ -15,9 +15,8 @@ import {
   durationText,
   findStoreServer,
   readServers,
-  serversOption,
-  tlsOption,
-  userOption,
+  timeoutOption,
+  withClusterOptions,
 } from '../cli/arguments.ts'
 import { complain, reasonFor } from '../cli/errors.ts'
 import { type Column, type Paint, printLines, tableLines } from '../cli/output.ts'
@@ -144,15 +143,9 @@ function replaceCommand(): Command {
 }
 
 function adminCommand(name: string, description: string): Command {
-  return new Command(name)
+  return withClusterOptions(new Command(name))
     .description(`${(description[0] ?? '').toUpperCase()}${description.slice(1)}.`)
-    .addOption(serversOption().makeOptionMandatory())
-    .addOption(tlsOption())
-    .addOption(userOption())
-    .addOption(
-      new Option('--timeout <time>', 'time limit for the whole command') //
-        .argParser(duration(1, timeoutMaxMs)),
-    )
+    .option('--timeout <time>', 'time limit for the whole command', duration(1, timeoutMaxMs))
     .option('--json', 'print one JSON object')
 }
 
@@ -290,20 +283,13 @@ interface SnapshotFlags extends ClusterFlags {
 const defaultTimeoutMs = 60_000
 
 export function snapshotCommand(): Command {
-  return new Command('snapshot')
+  return withClusterOptions(new Command('snapshot'))
     .description(
       'Makes servers take a snapshot now, one after the other, and trim their logs. Servers also ' +
         'do this by themselves as their logs grow.',
     )
     .argument('[servers...]', 'names of the servers (default: all of --servers)')
-    .addOption(serversOption().makeOptionMandatory())
-    .addOption(tlsOption())
-    .addOption(userOption())
-    .addOption(
-      new Option('--timeout <time>', 'time limit for each server')
-        .argParser(duration(1, 24 * 3_600_000))
-        .default(defaultTimeoutMs, durationText(defaultTimeoutMs)),
-    )
+    .addOption(timeoutOption('time limit for each server', defaultTimeoutMs, 24 * 3_600_000))
     .option('--json', 'print one JSON object per server')
     .action((names: readonly string[], given: SnapshotFlags) => snapshot(names, given))
 }

@@ -7,7 +7,7 @@ import { existsSync } from 'node:fs'
 import { cp, readdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { crc32 } from 'node:zlib'
-import { Command, Option } from 'commander'
+import { Command } from 'commander'
 import { noBytes } from 'kontiki/internal/base/bytes.js'
 import { hostAndPort } from 'kontiki/internal/base/server-address.js'
 import { ReadOnlyDisk, syncPath } from 'kontiki/internal/disk'
@@ -70,11 +70,7 @@ export function recoverCommand(): Command {
     )
     .argument('<dir...>', 'the remaining data directories; their servers must be stopped')
     .option('--into <dir>', 'the directory to create')
-    .addOption(
-      new Option('--id <name>', 'the name of the new voter (default: the old name)').argParser(
-        serverName,
-      ),
-    )
+    .option('--id <name>', 'the name of the new voter (default: the old name)', serverName)
     .option('--address <host:port>', 'the address of the new voter', addressText)
     .option('--confirm <text>', 'the text that the command prints without this option')
     .addOption(bumpRevisionOption())

@@ -10,7 +10,7 @@ import {
   type SqlValue,
 } from '@kontiki/sqlite'
 import { loadLeadingDump, malformed, ShellSession } from '@kontiki/sqlite/internal'
-import { Command, Option } from 'commander'
+import { Command } from 'commander'
 import { connectStore, KontikiError, type OperationSettings } from 'kontiki'
 import { printable } from 'kontiki/internal/base/printable.js'
 import { isBytes } from 'kontiki/internal/base/realms.js'
@@ -19,8 +19,8 @@ import {
   accessSettings,
   addressList,
   type ClusterFlags,
-  duration,
   serversOption,
+  timeoutOption,
   tlsOption,
   userOption,
 } from '../cli/arguments.ts'
@@ -67,11 +67,7 @@ export function sqlCommand(): Command {
     .addOption(tlsOption())
     .option('--machine <name>', "the name of one of a store's databases (default: the only one)")
     .addOption(userOption())
-    .addOption(
-      new Option('--timeout <time>', 'time limit for each statement')
-        .argParser(duration(1, 3_600_000))
-        .default(30_000, '30s'),
-    )
+    .addOption(timeoutOption('time limit for each statement', 30_000, 3_600_000))
     .option('--json', 'print each row as a JSON object')
     .action(async (sql: string | undefined, given: SqlFlags) => {
       const flags = { ...given, machine: given.machine ?? (await findOnlyDatabase(given)) }

@@ -3,7 +3,7 @@
  * JSON.
  */
 
-import { Command, Option } from 'commander'
+import { Command } from 'commander'
 import { bytesCodecs, type Client, openClient, type ServerReport, type ServerStatus } from 'kontiki'
 import { counted } from 'kontiki/internal/base/counted.js'
 import { printable } from 'kontiki/internal/base/printable.js'
@@ -15,10 +15,8 @@ import {
   addressList,
   type ClusterFlags,
   duration,
-  durationText,
-  serversOption,
-  tlsOption,
-  userOption,
+  timeoutOption,
+  withClusterOptions,
 } from '../cli/arguments.ts'
 import { type Column, type Paint, printLines, tableLines } from '../cli/output.ts'
 import { interruption, sleep } from '../cli/signals.ts'
@@ -55,14 +53,9 @@ const clearScreen = '\u001b[H\u001b[2J'
 
 /** Creates a command that asks all servers for their status. */
 export function statusQueryCommand(name: string): Command {
-  return new Command(name)
-    .addOption(serversOption().makeOptionMandatory())
-    .addOption(tlsOption())
-    .addOption(userOption())
+  return withClusterOptions(new Command(name))
     .addOption(
-      new Option('--timeout <time>', 'how long to wait for the answer of a server')
-        .argParser(duration(1, 60_000))
-        .default(defaultTimeoutMs, durationText(defaultTimeoutMs)),
+      timeoutOption('how long to wait for the answer of a server', defaultTimeoutMs, 60_000),
     )
     .option('--json', 'print one JSON object')
 }
@@ -74,10 +67,10 @@ export function statusCommand(): Command {
         'status: 0 if the leader answers, 1 if there is none or the servers belong to several ' +
         'clusters.',
     )
-
-    .addOption(
-      new Option('--watch [time]', 'repeat at this interval, by default every second') //
-        .argParser(duration(100, 3_600_000)),
+    .option(
+      '--watch [time]',
+      'repeat at this interval, by default every second',
+      duration(100, 3_600_000),
     )
     .action((given: StatusFlags) => status(given))
 }
@@ -147,10 +140,14 @@ export async function fetchStatuses(
   servers: readonly string[],
   timeoutMs: number,
 ): Promise<ServerReport[]> {
-  const reports = await askServers(open, servers, timeoutMs)
+  const ask = (some: readonly string[]): Promise<ServerReport[]> => {
+    const client = open(some)
+    return client.status({ timeoutMs }).finally(() => client.close())
+  }
+  const reports = await ask(servers)
   const further = unaskedMembers(reports)
   if (further.length === 0) return reports
-  return withoutDuplicates([...reports, ...(await askServers(open, further, timeoutMs))])
+  return withoutDuplicates([...reports, ...(await ask(further))])
 }
 
 /**
@@ -163,19 +160,6 @@ function withoutDuplicates(reports: readonly ServerReport[]): ServerReport[] {
     if (id === null || status !== null) return true
     return !answered.has(id) && reports.findIndex((report) => report.id === id) === i
   })
-}
-
-async function askServers(
-  open: (servers: readonly string[]) => StatusClient,
-  servers: readonly string[],
-  timeoutMs: number,
-): Promise<ServerReport[]> {
-  const client = open(servers)
-  try {
-    return await client.status({ timeoutMs })
-  } finally {
-    await client.close()
-  }
 }
 
 /**

@@ -85,9 +85,7 @@ function changeCommands(): Command[] {
     withExpectOptions(kvSubcommand('put', 'Sets the value of a key.'))
       .argument('<key>')
       .argument('<value>', valueArgument)
-      .addOption(
-        new Option('--lease <id>', 'delete the key when this lease ends').argParser(leaseId),
-      )
+      .option('--lease <id>', 'delete the key when this lease ends', leaseId)
       .action((key, value, given: KvSettings & KeyExpectation & { lease?: bigint }) =>
         run(given, 'put', key, true, async (context) => {
           return put(context, key, await readValue(value, given.encoding, process.stdin), given)

@@ -11,11 +11,8 @@ import {
   accessSettings,
   addressList,
   type ClusterFlags,
-  duration,
-  durationText,
-  serversOption,
-  tlsOption,
-  userOption,
+  timeoutOption,
+  withClusterOptions,
 } from '../../cli/arguments.ts'
 import { complain, reasonFor } from '../../cli/errors.ts'
 import { printLines } from '../../cli/output.ts'
@@ -40,17 +37,9 @@ export function kvSubcommand(name: string, what: string, hasTimeout = true): Com
 
 /** Creates a subcommand that connects to a store. `limited` is what its `--timeout` applies to. */
 export function storeSubcommand(name: string, what: string, limited: string | false): Command {
-  const command = new Command(name)
-    .description(what)
-    .addOption(serversOption().makeOptionMandatory())
-    .addOption(tlsOption())
-    .addOption(userOption())
+  const command = withClusterOptions(new Command(name)).description(what)
   if (limited) {
-    command.addOption(
-      new Option('--timeout <time>', `time limit for ${limited}`)
-        .argParser(duration(1, timeoutMaxMs))
-        .default(defaultTimeoutMs, durationText(defaultTimeoutMs)),
-    )
+    command.addOption(timeoutOption(`time limit for ${limited}`, defaultTimeoutMs, timeoutMaxMs))
   }
   return command
 }
