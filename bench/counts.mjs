@@ -1,8 +1,6 @@
 /** Benchmark of a real store with many keys, many watchers and many leases. */
-import { fileURLToPath } from 'node:url'
 import { Group } from './load/group.mjs'
 
-const program = fileURLToPath(new URL('./counts/process.mjs', import.meta.url))
 const keys = Number(process.env.KONTIKI_BENCH_KEYS ?? 1_000_000)
 const watchers = 1000
 const leases = 10_000
@@ -29,12 +27,8 @@ export async function run({ payloadBytes, measureMs }) {
 
 /** The client has the number after those of the servers. */
 async function withServers(count, payloadBytes, measure) {
-  const group = await Group.start(program, { payloadBytes }, count + 1)
-  try {
-    return await measure(group, count)
-  } finally {
-    await group.stop()
-  }
+  const group = await Group.start('counts/process.mjs', { payloadBytes }, count + 1)
+  return group.stopAfter(() => measure(group, count))
 }
 
 async function measureKeys(group, client) {

@@ -2,11 +2,9 @@
  * Benchmark of the course's servers over UDP: commands like those of the course's clients, sent to
  * the leader and to any server, and requests with answers. At the end all log files must be equal.
  */
-import { fileURLToPath } from 'node:url'
 import { CourseCluster } from './course/cluster.mjs'
 import { Group } from './load/group.mjs'
 
-const program = fileURLToPath(new URL('./course/client.mjs', import.meta.url))
 const commandCharacters = 16
 const linesOfRealClient = 30_000
 
@@ -18,7 +16,7 @@ export const about =
 export async function run({ levels, warmUpMs, measureMs, more = [] }) {
   const cluster = await CourseCluster.start(3, more)
   const targets = cluster.servers.map(({ port }) => port)
-  const client = await Group.start(program, { targets }, 1)
+  const client = await Group.start('course/client.mjs', { targets }, 1)
   try {
     const rows = []
     const load = async (what, ask, inFlight, toAny = false) => {

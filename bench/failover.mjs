@@ -3,7 +3,6 @@
  * the signal until a new write is answered. All three servers have their default settings.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { fileURLToPath } from 'node:url'
 import { waitFor } from '@kontiki/testing/internal/process'
 import { connectStore } from 'kontiki'
 import { EtcdServers, kontikiOn } from './dist/etcd-servers.js'
@@ -11,7 +10,6 @@ import { Group } from './load/group.mjs'
 import { summaryOf } from './load/histogram.mjs'
 import { MissingPeer } from './peers/line-process.mjs'
 
-const program = fileURLToPath(new URL('./kv/process.mjs', import.meta.url))
 const trials = Number(process.env.KONTIKI_BENCH_TRIALS ?? 100)
 
 /** For the cases that take about a second each. */
@@ -74,7 +72,11 @@ async function measure(cluster, signal, count) {
 }
 
 async function startStore() {
-  const group = await Group.start(program, { payloadBytes: 16, options: {}, clients: 0 }, 3)
+  const group = await Group.start(
+    'kv/process.mjs',
+    { payloadBytes: 16, options: {}, clients: 0 },
+    3,
+  )
   const servers = Object.fromEntries(
     group.ports.map((port, at) => [`s${at + 1}`, `127.0.0.1:${port}`]),
   )

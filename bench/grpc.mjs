@@ -4,13 +4,10 @@
  */
 import { connect } from 'node:net'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { fileURLToPath } from 'node:url'
 import { Flag, FrameReader, FrameType, FrameWriter } from '../packages/grpc/dist/frames.js'
 import { literalField } from '../packages/grpc/dist/hpack.js'
 import { Group } from './load/group.mjs'
 import { warming } from './load/loops.mjs'
-
-const program = fileURLToPath(new URL('./grpc/server.mjs', import.meta.url))
 
 export const about =
   'servers that return each request, each in a separate process; one TCP connection; also the CPU ' +
@@ -28,8 +25,8 @@ export async function run({
   const rows = []
   for (const kind of kinds) {
     const name = servers[kind]
-    const group = await Group.start(program, { kind }, 1)
-    try {
+    const group = await Group.start('grpc/server.mjs', { kind }, 1)
+    await group.stopAfter(async () => {
       const first = new Client(group.ports[0], warming.inFlight, payloadBytes)
       await sleep(warming.measureMs)
       first.close()
@@ -50,9 +47,7 @@ export async function run({
           value: us,
         })
       }
-    } finally {
-      await group.stop()
-    }
+    })
   }
   return rows
 }

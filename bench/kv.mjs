@@ -1,9 +1,6 @@
 /** Benchmark of the store through the client library, as used by a separate program. */
-import { fileURLToPath } from 'node:url'
 import { Group } from './load/group.mjs'
 import { warming } from './load/loops.mjs'
-
-const program = fileURLToPath(new URL('./kv/process.mjs', import.meta.url))
 
 export const about =
   'connectStore in a separate process, with a session; three servers on one ' +
@@ -13,8 +10,8 @@ export const about =
 const client = 3
 
 export async function run({ levels, payloadBytes, warmUpMs, measureMs, kinds }) {
-  const group = await Group.start(program, { payloadBytes }, client + 1)
-  try {
+  const group = await Group.start('kv/process.mjs', { payloadBytes }, client + 1)
+  return group.stopAfter(async () => {
     const rows = []
     for (const kind of kinds ?? ['put', 'get', 'mixed']) {
       await group.ask(client, 'run', { kind, ...warming })
@@ -35,7 +32,5 @@ export async function run({ levels, payloadBytes, warmUpMs, measureMs, kinds }) 
       }
     }
     return rows
-  } finally {
-    await group.stop()
-  }
+  })
 }

@@ -3,11 +3,9 @@
  * trimmed, and an idle client with its connection and session.
  */
 import { setTimeout as delay } from 'node:timers/promises'
-import { fileURLToPath } from 'node:url'
-import { openClient } from 'kontiki'
+import { bytesCodecs, openClient } from 'kontiki'
 import { Group } from './load/group.mjs'
 
-const program = fileURLToPath(new URL('./propose/server.mjs', import.meta.url))
 const clients = 500
 const mebibyte = 2 ** 20
 /** Takes no snapshots, so that the log keeps all entries. */
@@ -32,12 +30,8 @@ export async function run(settings) {
 }
 
 async function withLeader({ payloadBytes }, options, action) {
-  const group = await Group.start(program, { payloadBytes, options }, 3)
-  try {
-    return await action(group, await group.find('leads'))
-  } finally {
-    await group.stop()
-  }
+  const group = await Group.start('propose/server.mjs', { payloadBytes, options }, 3)
+  return group.stopAfter(async () => action(group, await group.find('leads')))
 }
 
 function residentUnderLoad({ warmUpMs, measureMs, ...settings }) {
@@ -65,14 +59,12 @@ function bytesOfEntry(settings) {
 
 function bytesOfClient(settings) {
   return withLeader(settings, {}, async (group, leader) => {
-    const bytes = { encode: (given) => given, decode: (given) => given }
-    const codecs = { command: bytes, query: bytes, result: bytes, answer: bytes }
     const servers = [`127.0.0.1:${group.ports[leader]}`]
     const open = []
     try {
       const before = await heldBy(group, leader)
       for (let i = 0; i < clients; i++) {
-        const client = openClient({ servers, codecs, timeoutMs: 30_000 })
+        const client = openClient({ servers, codecs: bytesCodecs, timeoutMs: 30_000 })
         open.push(client)
         await client.propose(new Uint8Array(1))
       }

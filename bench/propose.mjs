@@ -1,9 +1,7 @@
 /** Benchmark of proposals from the leader's own process, as in a program that embeds a server. */
-import { fileURLToPath } from 'node:url'
 import { Group } from './load/group.mjs'
 import { warming } from './load/loops.mjs'
 
-const program = fileURLToPath(new URL('./propose/server.mjs', import.meta.url))
 const servers = 3
 
 export const about =
@@ -11,8 +9,8 @@ export const about =
   'before each acknowledgement, exactly-once session'
 
 export async function run({ levels, payloadBytes, warmUpMs, measureMs }) {
-  const group = await Group.start(program, { payloadBytes }, servers)
-  try {
+  const group = await Group.start('propose/server.mjs', { payloadBytes }, servers)
+  return group.stopAfter(async () => {
     const leader = await group.find('leads')
     const rows = []
     await group.ask(leader, 'run', warming)
@@ -22,19 +20,13 @@ export async function run({ levels, payloadBytes, warmUpMs, measureMs }) {
       const result = await group.ask(leader, 'run', { inFlight, warmUpMs, measureMs })
       const after = await group.askAll('cpu')
       rows.push({ what: 'propose', servers, inFlight, payloadBytes, unit: 'commands/s', ...result })
-      const microseconds = (number) => {
-        return (
-          (after[number].cpu - before[number].cpu) /
-          (after[number].applied - before[number].applied)
-        )
-      }
+      const added = (number, what) => after[number][what] - before[number][what]
+      const microseconds = (number) => added(number, 'cpu') / added(number, 'applied')
       const follower = (leader + 1) % servers
       const row = { servers, inFlight, payloadBytes, unit: 'us/command' }
       rows.push({ what: "propose: the leader's CPU", ...row, value: microseconds(leader) })
       rows.push({ what: "propose: a follower's CPU", ...row, value: microseconds(follower) })
     }
     return rows
-  } finally {
-    await group.stop()
-  }
+  })
 }

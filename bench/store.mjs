@@ -19,6 +19,7 @@ export const about =
 const historyPart = 0.25
 
 const context = { term: 1 }
+const apply = (machine, request) => machine.apply(encodeStoreRequest(request), context)
 const template = new TextEncoder().encode('/registry/pods/space-00/pod-0000000000')
 
 /** Creates a key. A million of them in memory would be measured, too. */
@@ -36,8 +37,7 @@ function writeDigits(key, end, number) {
 
 export async function run({ payloadBytes, measureMs }) {
   const value = new Uint8Array(payloadBytes).fill(120)
-  const put = (key) =>
-    encodeStoreRequest({ kind: 'put', key, value, leaseId: 0n, withPrevious: false })
+  const put = (key) => ({ kind: 'put', key, value, leaseId: 0n, withPrevious: false })
   const rows = []
   const add = (what, unit, number) =>
     rows.push({ what: `store: ${what}`, payloadBytes, unit, value: number })
@@ -45,35 +45,22 @@ export async function run({ payloadBytes, measureMs }) {
   const before = held()
   const machine = new StoreMachine()
   let began = cpuMs()
-  for (let i = 0; i < keyCount; i++) machine.apply(put(keyOf(i)), context)
+  for (let i = 0; i < keyCount; i++) apply(machine, put(keyOf(i)))
   add('new keys', 'puts/s', keyCount / ((cpuMs() - began) / 1000))
   add('memory of a key with its value', 'bytes', (held() - before) / keyCount)
 
+  const range = (more) => machine.query(encodeStoreRequest({ ...defaultRange, ...more }))
   const operations = {
-    put: (key) => machine.apply(put(key), context),
-    get: (key) =>
-      machine.query(encodeStoreRequest({ ...defaultRange, keys: { kind: 'key', key } })),
-    'range of 100 keys': (first) => {
-      machine.query(
-        encodeStoreRequest({
-          ...defaultRange,
-          limit: 100,
-          keys: { kind: 'range', first, end: null },
-        }),
-      )
-    },
-    'count of a hundredth': (key) => {
-      const keys = keysWithPrefix(key.subarray(0, key.lastIndexOf(47) + 1))
-      machine.query(encodeStoreRequest({ ...defaultRange, countOnly: true, keys }))
-    },
+    put: (key) => apply(machine, put(key)),
+    get: (key) => range({ keys: { kind: 'key', key } }),
+    'range of 100 keys': (first) =>
+      range({ limit: 100, keys: { kind: 'range', first, end: null } }),
+    'count of a hundredth': (key) =>
+      range({ countOnly: true, keys: keysWithPrefix(key.subarray(0, key.lastIndexOf(47) + 1)) }),
     'transaction (compare, put)': (key) => {
       const target = { target: 'version', comparison: 'greater', operand: 0 }
-      const success = [{ kind: 'put', key, value, leaseId: 0n, withPrevious: false }]
       const conditions = [{ ...target, keys: { kind: 'key', key } }]
-      machine.apply(
-        encodeStoreRequest({ kind: 'transaction', conditions, success, failure: [] }),
-        context,
-      )
+      apply(machine, { kind: 'transaction', conditions, success: [put(key)], failure: [] })
     },
   }
   for (const [name, operation] of Object.entries(operations)) {
@@ -119,10 +106,7 @@ function measure(machine, operation, measureMs) {
     count += 16
     if (count % history < 16) {
       const { revision } = machine.answer({ kind: 'stats' })
-      machine.apply(
-        encodeStoreRequest({ kind: 'compact', revision: Math.max(revision - history, 0) }),
-        context,
-      )
+      apply(machine, { kind: 'compact', revision: Math.max(revision - history, 0) })
     }
     const now = cpuMs()
     longestMs = Math.max(longestMs, now - last)

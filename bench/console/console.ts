@@ -2,7 +2,6 @@
 import { execFileSync } from 'node:child_process'
 import { existsSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { fileURLToPath } from 'node:url'
 import { connectStore, type Store, textCodec } from 'kontiki'
 import type { Row } from '../load/benchmark.js'
 import { Group } from '../load/group.mjs'
@@ -13,7 +12,6 @@ export const about = `the console of a leader with ${keys} keys: its first page,
 
 export const roundsMax = 1
 
-const program = fileURLToPath(new URL('./console-server.js', import.meta.url))
 const browserFolder = new URL('../../packages/page/test/browser/', import.meta.url)
 const inFlight = 256
 const turnMs = 3000
@@ -22,8 +20,8 @@ const turnMs = 3000
 const turns = [...'.oo..oo..oo..oo.'].map((turn) => turn === 'o')
 
 export async function run(): Promise<Row[]> {
-  const group = await Group.start(program, { keys })
-  try {
+  const group = await Group.start('dist/console-server.js', { keys })
+  return group.stopAfter(async () => {
     await group.askAll('fill')
     const leader = await group.find('leads')
     const url = await group.ask<string>(leader, 'serve')
@@ -41,9 +39,7 @@ export async function run(): Promise<Row[]> {
       row('puts, open / closed', '%', (100 * mean(open)) / mean(closed)),
       row('noise: standard deviation of closed turns', '%', 100 * relativeDeviation(closed)),
     ]
-  } finally {
-    await group.stop()
-  }
+  })
 }
 
 /** From the request for the address until the keys are visible, each time without a cache. */

@@ -30,27 +30,18 @@ const receiveBufferBytes = 4 * 1024 * 1024
 const lostAfterMs = 500
 const repeatAfterMs = 1000
 
-let sockets = []
+const sockets = targets.map(() => createSocket('udp4'))
 let leader = 0
 const awaited = new Map()
 let lastId = 0
 
 async function start() {
-  sockets = await Promise.all(
-    targets.map((port) => {
-      const socket = createSocket('udp4')
-      socket.on('error', () => {})
-      socket.on('message', (bytes) => hear(bytes))
-      return new Promise((done) => {
-        socket.connect(port, '127.0.0.1', () => {
-          // The same size as for the servers, since a thousand answers may arrive at once.
-          socket.setRecvBufferSize(receiveBufferBytes)
-          done(socket)
-        })
-      })
-    }),
-  )
-  return true
+  for (const [at, socket] of sockets.entries()) {
+    socket.on('error', () => {}).on('message', hear)
+    await new Promise((done) => socket.connect(targets[at], '127.0.0.1', done))
+    // The same size as for the servers, since a thousand answers may arrive at once.
+    socket.setRecvBufferSize(receiveBufferBytes)
+  }
 }
 
 function hear(bytes) {

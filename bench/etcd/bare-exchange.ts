@@ -1,16 +1,13 @@
 /** The limit for one put at a time in Node: its messages and syncs, without any protocol. */
 import { connect } from 'node:net'
-import { fileURLToPath } from 'node:url'
 import { Group } from '../load/group.mjs'
 import { closedLoop } from '../load/loops.mjs'
 import { kinds, message, readMessages } from './bare-messages.ts'
 
-const program = fileURLToPath(new URL('./bare-member.js', import.meta.url))
-
 /** Sends puts to each member in turn, as etcd's client does. Resolves to the puts per second. */
 export async function measureBareExchange(measureMs: number): Promise<number> {
-  const group = await Group.start(program, {})
-  try {
+  const group = await Group.start('dist/bare-member.js', {})
+  return group.stopAfter(async () => {
     const [ports = []] = await group.askAll<number[]>('connect')
     let answered = (): void => {}
     const sockets = ports.map((port) => readMessages(connect(port, '127.0.0.1'), () => answered()))
@@ -23,7 +20,5 @@ export async function measureBareExchange(measureMs: number): Promise<number> {
       })
     }
     return (await closedLoop({ inFlight: 1, warmUpMs: measureMs, measureMs, operation })).perSecond
-  } finally {
-    await group.stop()
-  }
+  })
 }

@@ -22,11 +22,10 @@ async function start() {
     const dataDir = join(directory, id)
     const settings = { id, servers: addresses, dataDir, bootstrap: true, ...options }
     server = (await openStore(settings)).server
-    return true
+    return
   }
   store = connectStore({ servers: addresses, timeoutMs: 30_000, values: bytesCodec })
   await store.put('key-0', value)
-  return true
 }
 
 const value = new Uint8Array(payloadBytes).fill(120)

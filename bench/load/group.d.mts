@@ -8,6 +8,7 @@ export class Group {
   ask<Answer>(number: number, ask: string, more?: object): Promise<Answer>
   askAll<Answer>(ask: string, more?: object): Promise<Answer[]>
   find(ask: string): Promise<number>
+  stopAfter<Result>(action: () => Promise<Result>): Promise<Result>
   stop(): Promise<void>
 }
 

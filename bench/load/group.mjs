@@ -5,7 +5,7 @@
  */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { join, resolve } from 'node:path'
 import { freePorts, Program, waitFor } from '@kontiki/testing/internal/process'
 
 /** Creates a directory for the data of one benchmark, on the disk under test. */
@@ -19,9 +19,10 @@ export class Group {
   #asked = 0
   #waiting = new Map()
 
+  /** `program` is a path from the folder bench. */
   static async start(program, settings, count = 3, delayed = undefined) {
     const group = new Group()
-    group.program = program
+    group.program = resolve(import.meta.dirname, '..', program)
     group.directory = makeDirectory('data')
     group.ports = await freePorts(count)
     group.settings = { ...settings, reachedAt: await delayed?.(group.ports) }
@@ -88,6 +89,11 @@ export class Group {
       return null
     }
     return waitFor(`a process answers true to ${ask}`, look)
+  }
+
+  /** Runs an action, and then stops all processes. */
+  stopAfter(action) {
+    return action().finally(() => this.stop())
   }
 
   /**

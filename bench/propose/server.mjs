@@ -27,18 +27,12 @@ async function start() {
     timeoutMs: 30_000,
     ...options,
   })
-  return true
 }
 
 /** Runs a load on the server object in the leader's process, with its session. */
 function load(settings) {
   const payload = new Uint8Array(payloadBytes).fill(120)
   return closedLoop({ ...settings, operation: () => server.propose(payload) })
-}
-
-function collectGarbage() {
-  setFlagsFromString('--expose-gc')
-  runInNewContext('gc')()
 }
 
 answerParent({
@@ -55,8 +49,8 @@ answerParent({
    * released.
    */
   collected: () => {
-    collectGarbage()
-    collectGarbage()
+    setFlagsFromString('--expose-gc')
+    runInNewContext('gc(); gc()')
     return process.memoryUsage()
   },
   memory: () => process.memoryUsage(),

@@ -1,6 +1,7 @@
 /**
  * `write DIRECTORY BYTES` creates the log. `read DIRECTORY` reads it, which is the measured part.
  */
+import { promisify } from 'node:util'
 import { crc32 } from 'node:zlib'
 import { Random } from 'kontiki/internal/base/random.js'
 import { NodeDisk } from 'kontiki/internal/disk'
@@ -29,9 +30,7 @@ if (what === 'write') {
     for (let i = 0; i < perSave; i++)
       entries.push({ index: ++index, term: 1, kind: 'command', command })
     const batch = { currentTerm: 1, votedFor: null, truncateFrom: null, entries }
-    await new Promise((done, failed) => {
-      log.save([batch], (error) => (error === null ? done() : failed(error)))
-    })
+    await promisify(log.save).call(log, [batch])
   }
   await new Promise((done) => log.close(done))
 } else {

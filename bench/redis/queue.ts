@@ -2,7 +2,6 @@
 import { execFileSync } from 'node:child_process'
 import { existsSync } from 'node:fs'
 import { setTimeout as delay } from 'node:timers/promises'
-import { fileURLToPath } from 'node:url'
 import type { Row, Settings } from '../load/benchmark.js'
 import { Group } from '../load/group.mjs'
 import type { Measured } from '../load/loops.mjs'
@@ -18,7 +17,6 @@ export const measureMs = 2000
 
 export const kindNames = ['jobs', 'backlog', 'steady']
 
-const program = fileURLToPath(new URL('./queue-member.js', import.meta.url))
 const all = [0, 1, 2]
 const mebi = 2 ** 20
 
@@ -34,7 +32,7 @@ export async function run({ kinds = ['jobs'], measureMs, delayed, hasRedis }: Se
     given: object,
     use: (group: Group) => Promise<Figures>,
   ) => {
-    const group = await Group.start(program, given, 3, delayed)
+    const group = await Group.start('dist/queue-member.js', given, 3, delayed)
     for (const [name, value] of Object.entries(await use(group).finally(() => group.stop()))) {
       const unit = /jobs\/s|µs|\bms|MiB/.exec(name)?.[0].replace('µ', 'u') ?? ''
       rows.push({ what: `${system}: ${name}`, value, unit, isPrinted: true })

@@ -1,5 +1,4 @@
 /** The benchmark `redis`: the same calls of a Node program, of Kontiki and of Valkey or Redis. */
-import { fileURLToPath } from 'node:url'
 import type { Row, Settings } from '../load/benchmark.js'
 import { Group } from '../load/group.mjs'
 import type { Measured } from '../load/loops.mjs'
@@ -15,7 +14,6 @@ export const measureMs = 1500
 
 export const kindNames = ['idle', ...Object.keys(workloads)]
 
-const program = fileURLToPath(new URL('./redis-member.js', import.meta.url))
 const levels = [1, 64]
 
 /** The first pass shows new servers. Node still compiles much code in the second. */
@@ -47,8 +45,8 @@ export async function run(settings: Settings): Promise<Row[]> {
     }
   }
   const kontiki = async (): Promise<void> => {
-    const group = await Group.start(program, {}, 3, delayed)
-    try {
+    const group = await Group.start('dist/redis-member.js', {}, 3, delayed)
+    await group.stopAfter(async () => {
       await group.ask(0, 'fill')
       if (kinds.includes('idle')) rows.push(...(await idle(group, measureMs)))
       await measureAll('store', async (load, pass) => {
@@ -63,9 +61,7 @@ export async function run(settings: Settings): Promise<Row[]> {
         )
         return measured
       })
-    } finally {
-      await group.stop()
-    }
+    })
   }
   const valkey = async (): Promise<void> => {
     if (!hasRedis) return

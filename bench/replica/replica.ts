@@ -3,6 +3,7 @@
  * `Replica` on its own ports. Both have the same options, and the same client inside the leader.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
+import { waitFor } from '@kontiki/testing/internal/process'
 import { Random } from 'kontiki/internal/base/random.js'
 import { ClientCore } from 'kontiki/internal/client'
 import { LocalChannel } from 'kontiki/internal/host'
@@ -41,14 +42,8 @@ interface Cluster {
   close(): unknown
 }
 
-async function leaderOf<Member extends Pick<Replica, 'status'>>(
-  members: Member[],
-): Promise<Member> {
-  for (; ; await sleep(10)) {
-    const leader = members.find((member) => member.status().role === 'leader')
-    if (leader !== undefined) return leader
-  }
-}
+const leaderOf = <Member extends Pick<Replica, 'status'>>(members: Member[]): Promise<Member> =>
+  waitFor('a member leads', () => members.find((member) => member.status().role === 'leader'))
 
 async function withEntry(): Promise<Cluster> {
   const network = memoryNetwork()

@@ -1,10 +1,7 @@
 /** Benchmark of `thread: true`: how a program that blocks affects the other two of its cluster. */
-import { fileURLToPath } from 'node:url'
 import type { Row } from '../load/benchmark.js'
 import { Group } from '../load/group.mjs'
 import type { Puts } from './busy-server.ts'
-
-const program = fileURLToPath(new URL('./busy-server.js', import.meta.url))
 
 /** The program blocks for this time, after a pause of a quarter of it. */
 const blockMs = 2000
@@ -17,9 +14,9 @@ export async function run({ measureMs }: { readonly measureMs: number }): Promis
 }
 
 async function measure(thread: boolean, durationMs: number): Promise<Row[]> {
-  const group = await Group.start(program, { thread })
+  const group = await Group.start('dist/busy-server.js', { thread })
   const all = [0, 1, 2]
-  try {
+  return group.stopAfter(async () => {
     await group.askAll('put', { durationMs: 2000 })
     const leads = await group.askAll<boolean>('leads')
     const busy = Math.max(0, leads.indexOf(true))
@@ -35,9 +32,7 @@ async function measure(thread: boolean, durationMs: number): Promise<Row[]> {
     ])
     const value = disturbed.value / quiet.value
     return [quiet, disturbed, { what: `thread: ${thread}, ratio of the two`, unit: 'times', value }]
-  } finally {
-    await group.stop()
-  }
+  })
 }
 
 function rowOf(what: string, puts: readonly Puts[]): Row {

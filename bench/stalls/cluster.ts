@@ -1,6 +1,5 @@
 /** Three servers with some content, and the measurement of one request to them. */
 import { setTimeout as delay } from 'node:timers/promises'
-import { fileURLToPath } from 'node:url'
 import { waitFor } from '@kontiki/testing/internal/process'
 import { openAdmin } from 'kontiki'
 import { Group } from '../load/group.mjs'
@@ -19,8 +18,6 @@ export interface Result extends Usage {
   readonly newTerms: number
 }
 
-const program = fileURLToPath(new URL('./server.js', import.meta.url))
-
 /** The meters continue after a request, for work that it has left to the servers' timers. */
 const aftermathMs = 300
 
@@ -36,7 +33,11 @@ export class Cluster {
   }
 
   static async start(content: Content, size: number): Promise<Cluster> {
-    const cluster = new Cluster(content, size, await Group.start(program, { content, size }))
+    const cluster = new Cluster(
+      content,
+      size,
+      await Group.start('dist/server.js', { content, size }),
+    )
     try {
       await cluster.#settled()
       await cluster.#group.askAll('fill')
