@@ -2,9 +2,8 @@
 // packages, and everything else from the original node_modules.
 import { cpSync, mkdirSync, readdirSync, readlinkSync, symlinkSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
-import { fileURLToPath } from 'node:url'
 
-const root = dirname(dirname(fileURLToPath(import.meta.url)))
+const root = dirname(import.meta.dirname)
 
 /** Copies these files and folders of the repository. `filter` selects what is copied of them. */
 export function copyRepository(folder, parts, filter = () => true) {

@@ -15,20 +15,17 @@ import { once } from 'node:events'
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { connect } from 'node:net'
 import { tmpdir } from 'node:os'
-import { dirname, join } from 'node:path'
+import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { fileURLToPath } from 'node:url'
 import { parseArgs } from 'node:util'
 import { isMainThread, parentPort, Worker, workerData } from 'node:worker_threads'
-import { freePorts, StoreProcesses } from '@kontiki/testing/internal/process'
+import { freePorts, StoreProcesses, waitUntil } from '@kontiki/testing/internal/process'
 import { connectStore } from 'kontiki'
 import { sendAll } from './fuzz/ports.mjs'
 import { helpIfAsked } from './help.mjs'
 import { HostileFrames, statusQuestion } from './hostile-frames.mjs'
 
 helpIfAsked(import.meta.url)
-
-const root = dirname(dirname(fileURLToPath(import.meta.url)))
 
 const host = '127.0.0.1'
 const ids = ['a', 'b', 'c']
@@ -49,7 +46,7 @@ function launch(cluster, id, openFiles, { etcd, metrics }) {
   const others = ['--etcd-listen', `${host}:${etcd}`, '--metrics-listen', `${host}:${metrics}`]
   const limited = ['sh', '-c', `ulimit -n ${openFiles} && exec "$@"`, 'sh']
   return cluster.launch(id, {
-    program: [...limited, process.execPath, join(root, 'bin/kontiki.js')],
+    program: [...limited, process.execPath, join(import.meta.dirname, '../bin/kontiki.js')],
     flags: [...others, '--segment-bytes', `${segmentBytes}`],
   })
 }
@@ -94,11 +91,8 @@ class Writer {
   }
 
   async hasBegun() {
-    const began = performance.now()
-    while (this.written < 20) {
-      if (performance.now() > began + 60_000) throw new Error(`no writes: ${this.failures.at(-1)}`)
-      await sleep(20)
-    }
+    const hasBegun = await waitUntil(() => this.written >= 20, { timeoutMs: 60_000 })
+    if (!hasBegun) throw new Error(`no writes: ${this.failures.at(-1)}`)
     this.failures.length = 0
     this.longestMs = 0
   }
@@ -110,48 +104,31 @@ class Writer {
   }
 }
 
-/**
- * Keeps a number of idle connections to a port, and replaces those that are closed. Each sends only
- * `greeting`.
- */
-class IdleConnections {
-  #sockets = new Set()
-  #isOver = false
-  made = 0
-
-  constructor(port, count, greeting = '') {
-    for (let i = 0; i < count; i++) this.#connect(port, greeting)
-  }
-
-  #connect(port, greeting) {
-    if (this.#isOver) return
-    const socket = connect({ host, port, localAddress: sources[this.made++ % sources.length] })
+/** Keeps idle connections, and replaces those that are closed. Each sends only its greeting. */
+async function floodWithConnections(ports, { count, seconds, otherPorts }) {
+  const sockets = new Set()
+  let isOver = false
+  let made = 0
+  const open = (port, greeting) => {
+    if (isOver) return
+    const socket = connect({ host, port, localAddress: sources[made++ % sources.length] })
     if (greeting !== '') socket.write(greeting)
-    this.#sockets.add(socket)
+    sockets.add(socket.resume())
     socket.on('error', () => {})
     socket.on('close', () => {
-      this.#sockets.delete(socket)
-      setTimeout(() => this.#connect(port, greeting), 500).unref()
+      sockets.delete(socket)
+      setTimeout(open, 500, port, greeting).unref()
     })
-    socket.resume()
   }
-
-  end() {
-    this.#isOver = true
-    for (const socket of this.#sockets) socket.destroy()
+  for (const [at, { etcd, metrics }] of otherPorts.entries()) {
+    for (let i = 0; i < count; i++) open(ports[at], '')
+    for (let i = 0; i < count; i++) open(etcd, i < count / 2 ? '' : http2Start)
+    for (let i = 0; i < metricsConnections; i++) open(metrics, '')
   }
-}
-
-async function floodWithConnections(ports, { count, seconds, otherPorts }) {
-  const floods = ports.flatMap((port, i) => [
-    new IdleConnections(port, count),
-    new IdleConnections(otherPorts[i].etcd, count / 2),
-    new IdleConnections(otherPorts[i].etcd, count / 2, http2Start),
-    new IdleConnections(otherPorts[i].metrics, metricsConnections),
-  ])
   await sleep(seconds * 1000)
-  for (const flood of floods) flood.end()
-  return floods.reduce((sum, { made }) => sum + made, 0)
+  isOver = true
+  for (const socket of sockets) socket.destroy()
+  return made
 }
 
 async function floodMemory(ports, { count, seconds }) {
@@ -251,7 +228,7 @@ function judge(rows) {
 }
 
 const seconds = (ms) => `${(ms / 1000).toFixed(1)} s`
-const atMost = (ms) => `${ms / 1000} s at most`
+const timed = (what, ms, maxMs) => [what, `${maxMs / 1000} s at most`, seconds(ms), ms <= maxMs]
 
 async function run(options, folder) {
   const { timeoutMs, openFiles } = options
@@ -293,15 +270,10 @@ async function run(options, folder) {
     ['servers that ended', '0', `${ended.length}`, ended.length === 0],
     ['failed writes', '0', `${failures.length} of ${written + failures.length}`, !failures.length],
     ['longest write', '', seconds(longestMs), true],
-    ['first write of a new client', atMost(timeoutMs), seconds(newMs), newMs <= timeoutMs],
-    ['first writes of clients of etcd', atMost(timeoutMs), seconds(etcdMs), etcdMs <= timeoutMs],
+    timed('first write of a new client', newMs, timeoutMs),
+    timed('first writes of clients of etcd', etcdMs, timeoutMs),
     ['most open files', `below ${openFiles}`, `${mostFiles}`, mostFiles < openFiles],
-    [
-      'files and memory as before',
-      atMost(recoveryMaxMs),
-      seconds(usualMs),
-      usualMs <= recoveryMaxMs,
-    ],
+    timed('files and memory as before', usualMs, recoveryMaxMs),
   ])
 }
 

@@ -10,18 +10,16 @@ import { randomInt } from 'node:crypto'
 import { parseArgs } from 'node:util'
 import { isMainThread, parentPort, Worker, workerData } from 'node:worker_threads'
 import { Random } from 'kontiki/internal/base/random.js'
-import * as decoders from './fuzz/decoders.mjs'
+import { frames, messages } from './fuzz/decoders.mjs'
 import { etcd } from './fuzz/etcd.mjs'
 import { directories } from './fuzz/files.mjs'
 import { grpc } from './fuzz/grpc.mjs'
 import { closePorts, locks, ports } from './fuzz/ports.mjs'
-import * as servers from './fuzz/servers.mjs'
+import { admin, clients, course, peers } from './fuzz/servers.mjs'
 import { helpIfAsked } from './help.mjs'
 
 helpIfAsked(import.meta.url)
 
-const { messages, frames } = decoders
-const { clients, admin, peers, course } = servers
 /**
  * Each function is called with a random number generator, the number of the input, and the seed.
  * The second value is the number of its inputs that take about as long as one of the slowest

@@ -21,7 +21,6 @@ import {
 } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join, relative } from 'node:path'
-import { fileURLToPath } from 'node:url'
 import { parseArgs } from 'node:util'
 import { helpIfAsked } from './help.mjs'
 import {
@@ -36,7 +35,7 @@ import {
 
 helpIfAsked(import.meta.url)
 
-const root = dirname(dirname(fileURLToPath(import.meta.url)))
+const root = dirname(import.meta.dirname)
 const built = join(root, 'dist/judge')
 /** Our files, by their paths in etcd's source. */
 const harness = {
@@ -221,8 +220,7 @@ function readRecord() {
 }
 
 function record(results) {
-  const { stdout } = spawnSync('/usr/bin/etcd', ['--version'], { encoding: 'utf8' })
-  const version = /Version: (\S+)/.exec(stdout)?.[1]
+  const version = versionOf(servers.etcd)
   const known = existsSync(recordPath) ? readRecord().results : {}
   const all = Object.entries({ ...known, ...results }).sort(([a], [b]) => (a < b ? -1 : 1))
   const date = new Date().toISOString().slice(0, 10)

@@ -2,45 +2,30 @@
 // times, every second time next to a process that keeps one core busy. It prints the duration, the
 // counts and the failed tests of each run. The exit status is 0 if all runs passed. Arguments after
 // the number go to `npm test`: `node scripts/repeat-tests.mjs 5 --slow`.
-import { spawn } from 'node:child_process'
+import { spawn, spawnSync } from 'node:child_process'
 import { dirname } from 'node:path'
-import { fileURLToPath } from 'node:url'
 import { helpIfAsked } from './help.mjs'
 
 helpIfAsked(import.meta.url)
 
-const root = dirname(dirname(fileURLToPath(import.meta.url)))
+const root = dirname(import.meta.dirname)
 const [count = '20', ...args] = process.argv.slice(2)
 if (!(Number(count) > 0)) {
   console.error('usage: node scripts/repeat-tests.mjs [NUMBER] [arguments of npm test]')
   process.exit(2)
 }
 
-/** Runs the tests. Resolves to their output and exit status. */
-function runTests() {
-  const tests = spawn('npm', ['test', '--silent', '--', ...args], {
-    cwd: root,
-    stdio: ['ignore', 'pipe', 'inherit'],
-  })
-  let output = ''
-  tests.stdout.setEncoding('utf8').on('data', (text) => {
-    output += text
-  })
-  return new Promise((resolve) => {
-    tests.once('close', (status) => resolve({ output, status }))
-  })
-}
-
+const options = { cwd: root, stdio: ['ignore', 'pipe', 'inherit'], maxBuffer: Infinity }
 let passes = 0
 for (let run = 1; run <= Number(count); run++) {
   const isBusy = run % 2 === 0
   const busy = isBusy ? spawn(process.execPath, ['-e', 'for (;;);'], { stdio: 'ignore' }) : null
   const startedAt = performance.now()
-  const { output, status } = await runTests()
+  const { stdout, status } = spawnSync('npm', ['test', '--silent', '--', ...args], options)
   const seconds = Math.round((performance.now() - startedAt) / 1000)
   busy?.kill('SIGKILL')
   if (status === 0) passes += 1
-  const lines = output.trimEnd().split('\n')
+  const lines = stdout.toString().trimEnd().split('\n')
   const machine = isBusy ? 'one core busy' : 'idle machine'
   console.log(`run ${run}, ${machine}: ${seconds} s, ${lines.at(-1)}`)
   // Prints each failed test, with its message from the next line.

@@ -19,7 +19,8 @@ const electionTimeoutMs = 400
 const gapMaxMs = 2 * (2 * electionTimeoutMs)
 const flags = ['--election-timeout', `${electionTimeoutMs}ms`]
 const initial = ['a', 'b', 'c']
-const cluster = await StoreProcesses.onFreePorts([...initial, 'd', 'e', 'f'])
+const successors = ['d', 'e', 'f']
+const cluster = await StoreProcesses.onFreePorts([...initial, ...successors])
 
 async function replace(old, id) {
   await cluster.start(id, { members: initial, flags })
@@ -53,12 +54,7 @@ async function main() {
   const seen = { written: 0, failed: [], longestMs: 0, isOver: false }
   const writing = Array.from({ length: writers }, (_, i) => write(store, `writer${i}`, seen))
   let members = null
-  const pairs = [
-    ['a', 'd'],
-    ['b', 'e'],
-    ['c', 'f'],
-  ]
-  for (const [old, id] of pairs) members = await replace(old, id)
+  for (const [at, old] of initial.entries()) members = await replace(old, successors[at])
   const enough = seen.written + 100
   while (seen.written < enough) await sleep(10)
   seen.isOver = true

@@ -3,7 +3,6 @@
 // their details, and the counts alone on the last line.
 import { spawnSync } from 'node:child_process'
 import { dirname, join, relative } from 'node:path'
-import { fileURLToPath } from 'node:url'
 import { helpIfAsked } from './help.mjs'
 
 helpIfAsked(import.meta.url)
@@ -16,7 +15,7 @@ if (!isTerminal) {
 }
 const { DefaultReporter, parseCLI, startVitest } = await import('vitest/node')
 
-const root = dirname(dirname(fileURLToPath(import.meta.url)))
+const root = dirname(import.meta.dirname)
 let passed = 0
 let failed = 0
 let skipped = 0

@@ -38,11 +38,6 @@ async function open() {
   })
   server.on('error', (error) => failures.push(error))
   const socket = createSocket('udp4')
-  const { port, transport } = await openTransport()
-  return { server, failures, socket, port, transport }
-}
-
-async function openTransport() {
   const [port] = await freePorts(1)
   const id = `${host}:${port}`
   const transport = new UdpTransport(id, [{ id, host, port }])
@@ -52,7 +47,7 @@ async function openTransport() {
     const answer = encodeClientMessage(responseTo(message, { json: '{}' }))
     transport.answer(source.address, answer)
   })
-  return { port, transport }
+  return { server, failures, socket, port, transport }
 }
 
 /** Sends random data to both ports, and checks that they still work. */
