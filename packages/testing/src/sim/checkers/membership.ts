@@ -46,30 +46,26 @@ function configurationIn({ command }: Entry): Configuration {
   return decodeConfiguration(command) as Configuration
 }
 
-interface LoggedConfiguration {
-  readonly index: LogIndex
-  readonly entry: Entry | null
-  readonly configuration: Configuration
-}
-
 export class ConfigurationTracker {
   readonly #id: ServerId
-  /** The configurations in log order. The first is the cluster's initial configuration. */
-  readonly #loggedConfigurations: LoggedConfiguration[]
+  /** The cluster's initial configuration. */
+  readonly #bootstrap: Configuration
+  #logged: { readonly entry: Entry; readonly configuration: Configuration }[] = []
 
   constructor(id: ServerId, bootstrap: Configuration) {
     this.#id = id
-    this.#loggedConfigurations = [{ index: 0, entry: null, configuration: bootstrap }]
+    this.#bootstrap = bootstrap
   }
 
   /** The configuration in effect if the log ends at `index`. */
   asOf(index: LogIndex): Configuration {
-    const item = this.#loggedConfigurations.findLast((one) => one.index <= index)
-    return (item as LoggedConfiguration).configuration
+    return (
+      this.#logged.findLast((one) => one.entry.index <= index)?.configuration ?? this.#bootstrap
+    )
   }
 
   get newest(): Configuration {
-    return (this.#loggedConfigurations.at(-1) as LoggedConfiguration).configuration
+    return this.asOf(Infinity)
   }
 
   /**
@@ -77,15 +73,14 @@ export class ConfigurationTracker {
    * entries.
    */
   logChanged(log: LogView, from: LogIndex): readonly Entry[] {
-    while ((this.#loggedConfigurations.at(-1) as LoggedConfiguration).index >= from)
-      this.#loggedConfigurations.pop()
+    this.#logged = this.#logged.filter(({ entry }) => entry.index < from)
     const added: Entry[] = []
     for (let index = from; index <= log.lastIndex; index++) {
       const entry = log.entryAt(index)
       if (entry.kind !== 'configuration') continue
       const configuration = decodeConfiguration(entry.command)
       if (configuration === null) this.#fail(`holds no configuration at ${index}`)
-      this.#loggedConfigurations.push({ index, entry, configuration })
+      this.#logged.push({ entry, configuration })
       added.push(entry)
     }
     return added
@@ -95,21 +90,24 @@ export class ConfigurationTracker {
    * Checks a configuration that the leader has appended. `ledger` has the entries committed so far.
    */
   appended(entry: Entry, leader: Leader, ledger: CommittedLedger): void {
-    const at = this.#loggedConfigurations.findIndex(({ index }) => index === entry.index)
-    const { configuration } = this.#loggedConfigurations[at] as LoggedConfiguration
-    const before = this.#loggedConfigurations[at - 1] as LoggedConfiguration
+    const [old, configuration] = [this.asOf(entry.index - 1), this.asOf(entry.index)]
+    const before = this.#logged.findLast((one) => one.entry.index < entry.index)?.entry
     const place = `at ${entry.index}@${entry.term}`
-    if (checking('configurations overlap') && !isCommitted(before.entry, ledger)) {
+    if (
+      checking('configurations overlap') &&
+      before !== undefined &&
+      !isCommitted(before, ledger)
+    ) {
       this.#fail(`appends a configuration ${place} before the one at ${before.index} is committed`)
     }
     if (ledger.lastIndex < leader.firstIndexOfTerm) {
       this.#fail(`appends a configuration ${place} before it has committed an entry of its term`)
     }
-    const apart = disjointQuorums(before.configuration, configuration)
+    const apart = disjointQuorums(old, configuration)
     if (apart === null) return
     const [some, others] = apart.map((ids) => ids.join(' '))
     this.#fail(
-      `goes from ${describeConfiguration(before.configuration)} to ` +
+      `goes from ${describeConfiguration(old)} to ` +
         `${describeConfiguration(configuration)} ${place}, so that ${some} and ${others} ` +
         'are majorities without a common server',
     )
@@ -120,8 +118,7 @@ export class ConfigurationTracker {
   }
 }
 
-function isCommitted(entry: Entry | null, ledger: CommittedLedger): boolean {
-  if (entry === null) return true
+function isCommitted(entry: Entry, ledger: CommittedLedger): boolean {
   return entry.index <= ledger.lastIndex && ledger.at(entry.index).entry.term === entry.term
 }
 

@@ -46,10 +46,7 @@ export function transferLeadership(nemesis: RaftNemesis): void {
   server.transfer(to)
 }
 
-interface Membership {
-  readonly voters: readonly ServerId[]
-  readonly learners: readonly ServerId[]
-}
+type Membership = Pick<Configuration, 'voters' | 'learners'>
 
 function drawMembership(
   random: Random,
@@ -116,43 +113,30 @@ function scheduleRejoinStep(nemesis: RaftNemesis, server: SimServer, requests: n
   const timeoutMs = world.options.raft.electionTimeoutMaxMs as number
   nemesis.later(nemesis.around(2 * timeoutMs), () => {
     if (requests === 0 || server.incarnation !== incarnation) return
-    const { leader } = world
-    const configuration = leader?.state?.configuration
-    if (leader != null && configuration !== undefined) {
-      if (isVoter(configuration, server.id) && hasSameIncarnation(configuration, server)) {
-        world.marks.hit('emptied server votes again')
-        return
-      }
-      requestRejoinStep(nemesis, leader, configuration, server)
-    }
-    scheduleRejoinStep(nemesis, server, requests - 1)
+    if (requestRejoinStep(nemesis, server)) world.marks.hit('emptied server votes again')
+    else scheduleRejoinStep(nemesis, server, requests - 1)
   })
 }
 
-function hasSameIncarnation(configuration: Configuration, { id, incarnation }: SimServer): boolean {
-  return incarnationOf(configuration, id) === incarnation
-}
-
-function requestRejoinStep(
-  nemesis: RaftNemesis,
-  leader: SimServer,
-  configuration: Configuration,
-  server: SimServer,
-): void {
-  const { world } = nemesis
-  const { id } = server
+/** Asks the leader for the next change. Returns true if the server needs none, because it votes. */
+function requestRejoinStep(nemesis: RaftNemesis, { id, incarnation }: SimServer): boolean {
+  const { leader, trace } = nemesis.world
+  if (leader?.state == null) return false
+  const { configuration } = leader.state
+  const isKnown = incarnationOf(configuration, id) === incarnation
+  if (isKnown && isVoter(configuration, id)) return true
   const { addresses } = configuration
   let { voters, learners } = configuration
   const others = (ids: readonly ServerId[]): ServerId[] => ids.filter((one) => one !== id)
   if (!isMember(configuration, id)) learners = [...learners, id]
   else if (isVoter(configuration, id)) voters = others(voters)
-  else if (hasSameIncarnation(configuration, server))
-    [voters, learners] = [[...voters, id], others(learners)]
+  else if (isKnown) [voters, learners] = [[...voters, id], others(learners)]
   else if (nemesis.random.chance(0.5)) learners = others(learners)
   // The members may be unchanged: such a request still records a learner's new incarnation.
-  if (voters.length === 0 || !hasIntactMajority(nemesis, voters)) return
+  if (voters.length === 0 || !hasIntactMajority(nemesis, voters)) return false
   const kept = [...addresses].filter(([one]) => voters.includes(one) || learners.includes(one))
   const what = `is asked for voters ${voters.join(' ')} and learners ${learners.join(' ')}`
-  world.trace.add('fault', leader.place, `${what}, because ${id} was emptied`)
+  trace.add('fault', leader.place, `${what}, because ${id} was emptied`)
   leader.change({ voters, learners, addresses: new Map(kept), force: false })
+  return false
 }
