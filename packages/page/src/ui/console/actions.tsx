@@ -21,7 +21,7 @@ interface Action {
   readonly effect: ComponentChildren
   /** A warning about a likely mistake. The dialog shows it above `effect`. */
   readonly warning?: string | false
-  readonly isDestructive: boolean
+  readonly isDestructive?: boolean
   /** Performs the action, and resolves with a success message. */
   readonly run: () => Promise<string>
 }
@@ -126,7 +126,6 @@ export function addKeyAction(key: string, value: Uint8Array, done: () => void): 
         already. All clients see it at once.
       </>
     ),
-    isDestructive: false,
     run: async () => {
       await call('put', { key, modRevision: 0, value: base64Of(value) })
       done()
@@ -211,7 +210,6 @@ export function runTaskAction(task: string): Action {
         begins the run within a minute, the request ends.
       </>
     ),
-    isDestructive: false,
     run: () => call('run', { task }).then(() => 'The run was requested.'),
   }
 }
@@ -224,7 +222,6 @@ export function retryJobAction(queue: string, job: string): Action {
         <Text of={job} /> waits in <Text of={queue} /> again, with all its attempts.
       </>
     ),
-    isDestructive: false,
     run: () => call('retry', { queue, job }).then(() => 'The job waits again.'),
   }
 }
@@ -253,7 +250,6 @@ export function pauseAction({ name: queue, isPaused }: QueueRow): Action {
         {isPaused ? 'take jobs again.' : 'finish their jobs and take no more. New jobs wait.'}
       </>
     ),
-    isDestructive: false,
     run: () => call(isPaused ? 'resume' : 'pause', { queue }).then(() => done),
   }
 }
@@ -267,7 +263,6 @@ export function retryAllAction({ name: queue, failed }: QueueRow): Action {
         their attempts.
       </>
     ),
-    isDestructive: false,
     run: () => call('retryAll', { queue }).then(() => 'The jobs wait again.'),
   }
 }
@@ -293,7 +288,6 @@ export function transferAction(to: string): Action {
     effect:
       `${to} becomes the leader of the cluster. Writes wait until it is elected, ` +
       'which normally takes less than a second.',
-    isDestructive: false,
     run: () => call('transfer', { to }).then(() => `${to} is the leader.`),
   }
 }
@@ -304,7 +298,6 @@ export function backupAction(bytes: number): Action {
     effect:
       'A server takes a snapshot, and this browser saves it as a file. It is not encrypted, and ' +
       `contains all keys and values (about ${size(bytes)}), the users and their password hashes.`,
-    isDestructive: false,
     run: async () => {
       const file = await (await post('backup', {})).blob()
       const download = `kontiki-${new Date().toISOString().replace(/[-:]|\.\d+/g, '')}.backup`

@@ -13,19 +13,11 @@ export type DialogName = 'situations' | 'mistakes' | 'messages' | 'keys'
 
 export const openDialog: Signal<DialogName | null> = signal(null)
 
+const dialogs = { situations: Situations, mistakes: Mistakes, messages: Messages, keys: Shortcuts }
+
 export function Dialogs(): JSX.Element | null {
-  switch (openDialog.value) {
-    case 'situations':
-      return <Situations />
-    case 'mistakes':
-      return <Mistakes />
-    case 'messages':
-      return <Messages />
-    case 'keys':
-      return <ShortcutList />
-    case null:
-      return null
-  }
+  const Open = openDialog.value && dialogs[openDialog.value]
+  return Open && <Open />
 }
 
 function close(): void {
@@ -152,7 +144,7 @@ const legendEntries: readonly (readonly [mark: string, what: string])[] = [
   ['Triangle', 'where the selected leader continues with each follower (nextIndex)'],
 ]
 
-function ShortcutList(): JSX.Element {
+function Shortcuts(): JSX.Element {
   return (
     <Dialog title="Keys and marks" onClose={close}>
       {[shortcuts, legendEntries].map((list) => (

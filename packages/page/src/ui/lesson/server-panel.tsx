@@ -106,35 +106,27 @@ function Actions({ server }: { readonly server: ServerView }): JSX.Element {
       </div>
     )
   }
-  const isPaused = status === 'paused'
-  if (isPair) {
-    return (
-      <div class="actions">
-        <ActButton text={`crash ${id}`} isDestructive>
-          Stop in both
-        </ActButton>
-        <ActButton text={links}>{isCutOff ? 'Restore its links' : 'Cut its links'}</ActButton>
-        {role !== 'leader' && <ActButton text={`timeout ${id}`}>Time out now</ActButton>}
-      </div>
-    )
-  }
   const leader = servers.find((one) => one.role === 'leader' && one.status === 'running')
+  const mayLead = role !== 'leader' && (isPair || status !== 'paused')
   return (
     <div class="actions">
       <ActButton text={`crash ${id}`} isDestructive>
-        Stop
+        {isPair ? 'Stop in both' : 'Stop'}
       </ActButton>
-      <ActButton text={`${isPaused ? 'resume' : 'suspend'} ${id}`}>
-        {isPaused ? 'Continue' : 'Pause'}
-      </ActButton>
+      {!isPair && pauseButton(server)}
       <ActButton text={links}>{isCutOff ? 'Restore its links' : 'Cut its links'}</ActButton>
-      {!isPaused && role !== 'leader' && <ActButton text={`timeout ${id}`}>Time out now</ActButton>}
-      {!isPaused && role !== 'leader' && leader !== undefined && (
+      {mayLead && <ActButton text={`timeout ${id}`}>Time out now</ActButton>}
+      {mayLead && !isPair && leader !== undefined && (
         <ActButton text={`transfer ${id} at ${leader.id}`}>Make it the leader</ActButton>
       )}
-      <ActButton text={`crash ${id}; wipe ${id}`}>Lose its disk</ActButton>
+      {!isPair && <ActButton text={`crash ${id}; wipe ${id}`}>Lose its disk</ActButton>}
     </div>
   )
+}
+
+function pauseButton({ id, status }: ServerView): JSX.Element {
+  if (status === 'paused') return <ActButton text={`resume ${id}`}>Continue</ActButton>
+  return <ActButton text={`suspend ${id}`}>Pause</ActButton>
 }
 
 function plainLink(link: string): string {
@@ -144,7 +136,6 @@ function plainLink(link: string): string {
 /** The buttons that act on a real server. */
 function RealServerActions({ server }: { readonly server: ServerView }): JSX.Element {
   const { id, status } = server
-  const isPaused = status === 'paused'
   if (status === 'stopped' || status === 'unreachable') {
     if (!supportsCommand('restart')) return <div />
     return (
@@ -160,11 +151,7 @@ function RealServerActions({ server }: { readonly server: ServerView }): JSX.Ele
           Stop
         </ActButton>
       )}
-      {supportsCommand('suspend') && (
-        <ActButton text={`${isPaused ? 'resume' : 'suspend'} ${id}`}>
-          {isPaused ? 'Continue' : 'Pause'}
-        </ActButton>
-      )}
+      {supportsCommand('suspend') && pauseButton(server)}
     </div>
   )
 }
