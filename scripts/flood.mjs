@@ -12,9 +12,8 @@
 // stay open), --seed S (of the frames), --timeout N (of each write, in seconds), --verbose (prints
 // the servers' logs).
 import { once } from 'node:events'
-import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
+import { readdirSync, readFileSync, rmSync } from 'node:fs'
 import { connect } from 'node:net'
-import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
@@ -161,13 +160,6 @@ async function floodWithFrames(ports, { count, seed }) {
   return (await Promise.all(sent)).reduce((sum, frames) => sum + frames)
 }
 
-/** Floods the servers from a separate thread, so that the writing client is not delayed. */
-async function flood(ports, options) {
-  const worker = new Worker(new URL(import.meta.url), { workerData: { ports, options } })
-  const [sent] = await once(worker, 'message')
-  return sent
-}
-
 /** Returns how long a new client waits for its first write, in milliseconds. */
 async function newClientMs(servers, timeoutMs) {
   const began = performance.now()
@@ -213,11 +205,6 @@ async function recoveryMs(servers, before, marginBytes) {
   return performance.now() - began
 }
 
-function usageText(usages) {
-  const text = (usage) => (usage === null ? '-' : `${usage.files}, ${usage.bytes >> 20} MiB`)
-  return usages.map(text).join(' · ')
-}
-
 /** Prints the table. Returns true if all conditions hold. */
 function judge(rows) {
   for (const [what, wanted, seen, isRight] of rows) {
@@ -228,15 +215,18 @@ function judge(rows) {
 }
 
 const seconds = (ms) => `${(ms / 1000).toFixed(1)} s`
+const usageText = (usage) => (usage === null ? '-' : `${usage.files}, ${usage.bytes >> 20} MiB`)
 const timed = (what, ms, maxMs) => [what, `${maxMs / 1000} s at most`, seconds(ms), ms <= maxMs]
 
-async function run(options, folder) {
+async function run(options) {
   const { timeoutMs, openFiles } = options
   const free = await freePorts(3 * ids.length)
   const ports = free.splice(0, ids.length)
   const otherPorts = ids.map(() => ({ etcd: free.pop(), metrics: free.pop() }))
   const addresses = Object.fromEntries(ids.map((id, i) => [id, `${host}:${ports[i]}`]))
-  const cluster = new StoreProcesses(addresses, folder)
+  const cluster = new StoreProcesses(addresses)
+  for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => process.exit(1))
+  process.on('exit', () => rmSync(cluster.folder, { recursive: true, force: true, maxRetries: 10 }))
   const servers = ids.map((id, i) => launch(cluster, id, openFiles, otherPorts[i]))
   await Promise.all(servers.map((server) => server.listens()))
   const writer = new Writer(addresses, timeoutMs)
@@ -247,7 +237,9 @@ async function run(options, folder) {
   const counting = setInterval(() => {
     mostFiles = Math.max(mostFiles, ...servers.map((server) => usageOf(server)?.files ?? 0))
   }, 100)
-  const sent = await flood(ports, { ...options, otherPorts })
+  // A separate thread floods the servers, so that the writing client is not delayed.
+  const given = { ports, options: { ...options, otherPorts } }
+  const [sent] = await once(new Worker(new URL(import.meta.url), { workerData: given }), 'message')
   clearInterval(counting)
   const took = performance.now() - began
   const during = servers.map(usageOf)
@@ -264,7 +256,7 @@ async function run(options, folder) {
   const { written, failures, longestMs } = writer
   console.log(`sent ${sent} in ${seconds(took)}; open files and memory of ${ids.join(', ')}:`)
   for (const [when, usages] of Object.entries({ before, during, after })) {
-    console.log(`  ${when.padEnd(7)} ${usageText(usages)}`)
+    console.log(`  ${when.padEnd(7)} ${usages.map(usageText).join(' · ')}`)
   }
   return judge([
     ['servers that ended', '0', `${ended.length}`, ended.length === 0],
@@ -321,18 +313,7 @@ function readOptions() {
   }
 }
 
-async function main() {
-  const options = readOptions()
-  const folder = mkdtempSync(join(tmpdir(), 'kontiki-flood-'))
-  for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => process.exit(1))
-  process.on('exit', () => {
-    rmSync(folder, { recursive: true, force: true, maxRetries: 10 })
-  })
-  const isRight = await run(options, folder)
-  process.exit(isRight ? 0 : 1)
-}
-
-if (isMainThread) await main()
+if (isMainThread) process.exit((await run(readOptions())) ? 0 : 1)
 else {
   const { ports, options } = workerData
   parentPort.postMessage(await floods[options.kind].send(ports, options))
