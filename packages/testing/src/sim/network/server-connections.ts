@@ -92,7 +92,10 @@ export class SimServerConnections {
         else events.answered(control.kind === 'hello' ? null : control)
       },
       arriving: (where) => events.arriving?.(where),
-      closed: (error) => events.closed(line.problem ?? connectionProblemOf(error)),
+      closed: (error) =>
+        events.closed(
+          line.problem ?? (error && { code: 'CONNECTION_LOST', message: error.message }),
+        ),
     })
     const line = this.#wrapConnection(connection, process.host, hello.to)
     line.control(hello)
@@ -131,8 +134,4 @@ interface ServerLine extends ServerConnection {
   control(control: ControlFrame): void
   /** Why this end closed the connection. */
   problem?: ConnectionProblem
-}
-
-function connectionProblemOf(error: Error | null): ConnectionProblem | null {
-  return error === null ? null : { code: 'CONNECTION_LOST', message: error.message }
 }

@@ -5,7 +5,6 @@
 import type { Random } from 'kontiki/internal/base/random.js'
 import type { Milliseconds } from 'kontiki/internal/raft'
 import type { TestCluster } from './test-cluster.ts'
-import type { TestServer } from './test-server.ts'
 
 /** The mean time between two faults. It allows for about two or three elections. */
 const meanFaultIntervalMs = 1500
@@ -43,23 +42,14 @@ export class RandomFaults {
       this.#partition()
     } else if (2 * (well.length - 1) > servers.length) {
       const victim = this.#random.pick(well)
-      if (this.#random.chance(0.3)) this.#pause(victim)
-      else this.#crash(victim)
+      const pauses = this.#random.chance(0.3)
+      if (pauses) victim.pause()
+      else victim.crash(this.#random.chance(0.5) ? 'power' : 'kill')
+      this.#later(this.#random.between(50, 3000), () => {
+        if (pauses && victim.isPaused) victim.resume()
+        if (!pauses && !victim.isUp) victim.start()
+      })
     }
-  }
-
-  #crash(server: TestServer): void {
-    server.crash(this.#random.chance(0.5) ? 'power' : 'kill')
-    this.#later(this.#random.between(50, 3000), () => {
-      if (!server.isUp) server.start()
-    })
-  }
-
-  #pause(server: TestServer): void {
-    server.pause()
-    this.#later(this.#random.between(50, 3000), () => {
-      if (server.isPaused) server.resume()
-    })
   }
 
   #partition(): void {
