@@ -194,8 +194,9 @@ class ObservedLease {
   /** When the leader proposed the checkpoint in effect, and the revocation after the expiry. */
   checkpointAt = Infinity
   expiredAt = Infinity
-  /** The least time that a checkpoint has left to a new leader. */
+  /** The time that its checkpoint leaves: now, and at the start of the current term. */
   secondsLeft = Infinity
+  inheritedSeconds = Infinity
   exists = true
 }
 
@@ -208,6 +209,7 @@ export class LeaseExpiryCheck {
   readonly #electedAt = new Map<Term, Milliseconds>()
   readonly #leases = new Map<bigint, ObservedLease>()
   #round = 0
+  #term = 0
 
   constructor(world: World) {
     this.#world = world
@@ -224,6 +226,9 @@ export class LeaseExpiryCheck {
 
   /** Records a command that was executed for the first time, without an error. */
   executed({ request, askedAt }: Write, term: Term): void {
+    if (term > this.#term)
+      for (const lease of this.#leases.values()) lease.inheritedSeconds = lease.secondsLeft
+    this.#term = term
     if (request.kind === 'grantLease') {
       const { leaseId, ttlSeconds } = request
       const grant = { ttlSeconds, grantRound: this.#round, renewedAt: this.#world.now }
@@ -233,7 +238,7 @@ export class LeaseExpiryCheck {
       lease.exists = false
       if (request.term !== null) lease.expiredAt = askedAt
       this.#check(request.leaseId, lease.renewedAt)
-      this.#check(request.leaseId, this.#electedAt.get(term) ?? 0, lease.secondsLeft)
+      this.#check(request.leaseId, this.#electedAt.get(term) ?? 0, lease.inheritedSeconds)
     }
     if (request.kind !== 'checkpoint' || request.term !== term || request.round !== this.#round)
       return
@@ -241,7 +246,7 @@ export class LeaseExpiryCheck {
       const lease = this.#leases.get(leaseId) as ObservedLease
       if (lease.grantRound === this.#round) continue
       lease.checkpointAt = seconds > 0 ? askedAt : Infinity
-      lease.secondsLeft = Math.min(lease.secondsLeft, seconds || Infinity)
+      lease.secondsLeft = seconds || Infinity
       this.#check(leaseId, lease.renewedAt)
     }
     this.#round += 1
