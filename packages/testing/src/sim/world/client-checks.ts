@@ -82,6 +82,8 @@ export class SerialOracle {
   readonly history: StoreHistory = new StoreHistory()
   readonly #writes: Write[] = []
   readonly #states: StateAtIndex[] = [{ index: 0, state: emptyStore }]
+  /** The queries that a server has begun in the middle of an entry, each after that index. */
+  readonly #overlaps = new Set<string>()
   readonly #leases: LeaseExpiryCheck
   readonly #world: World
   /** The highest index reported to any client by a write or an up-to-date read. */
@@ -109,11 +111,14 @@ export class SerialOracle {
     return { write, command: numbered(serial, request, throws) }
   }
 
-  /** Begins a command on a server. Returns the check for its response. */
-  begin(server: string, serial: number, { index, term }: ApplyContext): ResponseCheck {
+  /** Begins a command on a server. */
+  begin(server: string, serial: number, { index, term }: ApplyContext): Execution {
     const write = this.#writes[serial - 1]
     if (write?.index === 0) this.#executeInModel(write, index, term)
-    return (response) => this.#compare(`${server} executes`, serial, index, response)
+    return {
+      queried: (query) => this.#overlaps.add(`${index} ${query}`),
+      ended: (response) => this.#compare(`${server} executes`, serial, index, response),
+    }
   }
 
   acknowledged(write: Write, index: LogIndex, response: Uint8Array): void {
@@ -134,7 +139,8 @@ export class SerialOracle {
   /** Checks the answer to a read. */
   read({ query, consistency, floor }: ClientRead, index: LogIndex, answer: Uint8Array): void {
     // The next entry's changes are already visible while its long result is encoded.
-    const isRight = [index, index + 1].some((at) => {
+    const overlaps = this.#overlaps.has(`${index + 1} ${encodeStoreRequest(query)}`)
+    const isRight = (overlaps ? [index, index + 1] : [index]).some((at) => {
       const { state } = this.#states.findLast((moment) => moment.index <= at) as StateAtIndex
       return bytesEqual(encodeStoreResult(executeInModel(state, query, 0).result), answer)
     })
@@ -309,8 +315,8 @@ export class SessionModel {
 // checks which commands a server has applied, and how often. To test error handling, the state
 // machine throws after applying certain commands.
 
-type ResponseCheck = (response: Uint8Array) => void
-type ApplyObserver = (serial: number, context: ApplyContext) => ResponseCheck
+type Execution = Record<'queried' | 'ended', (bytes: Uint8Array) => void>
+type ApplyObserver = (serial: number, context: ApplyContext) => Execution
 
 /** The bit of a serial number that makes the state machine throw after applying the command. */
 const throwsBit = 0x8000_0000
@@ -319,6 +325,7 @@ export class NumberedStoreMachine extends StoreMachine {
   /** The number of queries that have begun, and need further steps. */
   queriesInProgress = 0
   readonly #observer: ApplyObserver
+  #execution: Execution | null = null
 
   constructor(observer: ApplyObserver, sizes?: StoreSizes) {
     super(sizes)
@@ -327,6 +334,7 @@ export class NumberedStoreMachine extends StoreMachine {
 
   override *queryInSteps(query: Uint8Array, bytesMax: number): Steps<Uint8Array> {
     this.queriesInProgress += 1
+    this.#execution?.queried(query)
     try {
       return yield* super.queryInSteps(query, bytesMax)
     } finally {
@@ -337,9 +345,10 @@ export class NumberedStoreMachine extends StoreMachine {
   override *applyInSteps(command: Uint8Array, context: ApplyContext): Steps<Uint8Array> {
     const number = serialOf(command)
     const serial = number % throwsBit
-    const check = this.#observer(serial, context)
+    this.#execution = this.#observer(serial, context)
     const response = yield* super.applyInSteps(command.subarray(serialBytes), context)
-    check(response)
+    this.#execution.ended(response)
+    this.#execution = null
     if (number > serial) throw new Error(`write ${serial} has changed the state before this`)
     return response
   }
