@@ -16,7 +16,6 @@ const names = [
   'an unauthenticated peer is refused',
   'an invalid member is refused',
   'a version waits for all members',
-  'the store is linearizable',
   'a command on disk is executed as reported',
   'a stalled state machine stops no cluster',
   'a large write takes only its transmission time',

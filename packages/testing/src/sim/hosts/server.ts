@@ -15,7 +15,6 @@ import type { Checkers } from '../checkers/index.ts'
 import type { CrashKind } from '../disk/disk.ts'
 import type { ClusterProcess } from '../time/process.ts'
 import type { FaultTarget } from '../world/nemesis.ts'
-import { checking } from './checks.ts'
 import { withCheckers } from './open-data.ts'
 import { type GivenParts, SimHost } from './sim-host.ts'
 import type { HostWorld } from './world.ts'
@@ -71,12 +70,12 @@ export class WorldServer extends SimHost implements FaultTarget {
 
   /** Records the outages that have begun. Many faults and workloads cause each of them. */
   recordOutages(): void {
-    if (!this.isActive) this.#record('down', () => !this.#participates)
-    if (this.isClosing || this.isOutdated) this.#record('leaving', () => !this.#participates)
+    if (!this.isActive) this.#record('down', () => !this.participates)
+    if (this.isClosing || this.isOutdated) this.#record('leaving', () => !this.participates)
     if (this.lagMs > 0) this.#record('lags', () => this.lagMs > 0)
     if (this.#hasWrongAddress) this.#record('wrongAddress', () => this.#hasWrongAddress)
-    if (!this.#participates && this.#world.faults.mayHaveLostData(this.name))
-      this.#record('repair', () => !this.#participates)
+    if (!this.participates && this.#world.faults.mayHaveLostData(this.name))
+      this.#record('repair', () => !this.participates)
   }
 
   #record(kind: string, lasts: () => boolean): void {
@@ -85,7 +84,7 @@ export class WorldServer extends SimHost implements FaultTarget {
   }
 
   /** Whether the server runs, has joined its cluster, and waits for no search or repair. */
-  get #participates(): boolean {
+  get participates(): boolean {
     const { state, running } = this
     if (state === null || !this.isActive || !running?.host.member.participates) return false
     return state.wasMember && !isRebuilding(state)
@@ -159,7 +158,6 @@ export class WorldServer extends SimHost implements FaultTarget {
   }
 
   protected override started(): void {
-    checking('a server stops only after a fault')
     this.#world.updateClients()
     for (const workload of this.#world.workloads) workload.started?.(this)
   }

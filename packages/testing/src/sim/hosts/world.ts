@@ -155,7 +155,7 @@ export class HostWorld extends CheckedSimulation {
     }
   }
 
-  /** Waits until no workload has anything pending. */
+  /** Waits until no workload has anything pending, and all members participate. */
   *waitForRecovery(after: string): Script {
     this.recoveringSince = this.now
     yield* this.waitUntil(() => {
@@ -163,7 +163,8 @@ export class HostWorld extends CheckedSimulation {
         const pending = workload.pending?.() ?? null
         if (pending !== null) return `after ${after}, ${pending}`
       }
-      return null
+      const late = this.deployment.members.find(({ participates }) => !participates)
+      return late ? `after ${after}, ${late.id} does not participate` : null
     }, 100)
   }
 
@@ -196,6 +197,7 @@ export class HostWorld extends CheckedSimulation {
   stopped(id: ServerId, error: Error): void {
     const server = this.server(id) as WorldServer
     const cause = faultBehind(error, !server.isUp || this.faults.mayHaveLostData(id))
+    checking('a server stops only after a fault')
     if (!this.faults.has(id, cause, server.startedAt)) {
       this.failure ??= failureOf(error, this.now, id)
       return

@@ -13,7 +13,6 @@ import {
   type StoreCommand,
   type StoreQuery,
 } from 'kontiki/internal/store'
-import { checking } from '../hosts/checks.ts'
 import { type Workload, WorldPart } from '../hosts/workload.ts'
 import { HistoryRecorder } from '../world/client-observers.ts'
 import { ClientStoreView } from '../world/sim-client.ts'
@@ -39,7 +38,6 @@ export class StoreClients extends WorldPart implements Workload {
   }
 
   check(): void {
-    checking('the store is linearizable')
     this.#history.check(this.world, null)
     this.world.marks.hit('history of the store checked on hosts')
   }
