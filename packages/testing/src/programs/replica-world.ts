@@ -257,7 +257,8 @@ export class ReplicaWorld extends sim.CheckedSimulation {
     const logs = []
     for (const { disk: from } of this.#members) {
       const copied = portable.recoverReplica({ from, to: portable.memoryStorage() })
-      logs.push({ from, ...(await copied.catch(() => ({ lastIndex: 0, lastTerm: 0 }))) })
+      const log = await copied.catch((error) => /has no data/.test(error) || Promise.reject(error))
+      if (log !== true) logs.push({ from, ...log })
     }
     const [best] = logs.sort((a, b) => b.lastTerm - a.lastTerm || b.lastIndex - a.lastIndex)
     const first = this.random.pick(this.servers)
