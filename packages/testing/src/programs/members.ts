@@ -106,8 +106,9 @@ export class Members implements Workload {
   ended(server: WorldServer, kind: CrashKind): void {
     this.running.get(server)?.server.crash(kind)
     this.running.delete(server)
-    // The end of a server affects the others even if it is no member afterwards.
-    this.#stage.world.faults.addOutage('cluster', 'stop')
+    // The end of a server affects the others until its restart or its removal.
+    const isMissing = (): boolean => !server.isUp && this.#stage.isMember(server)
+    this.#stage.world.faults.addOutage('cluster', 'stop', isMissing)
   }
 
   warned(_: WorldServer, code: string): void {

@@ -1,7 +1,7 @@
 /** The context that all workloads of a simulation with user programs share. */
 import type { Random } from 'kontiki/internal/base/random.js'
 import { type Milliseconds, serversOf } from 'kontiki/internal/raft'
-import type { Broken, HostWorld, Marks, Script } from '../sim/index.ts'
+import type { Broken, HostWorld, Marks, Script, WorldServer } from '../sim/index.ts'
 import { ClusterProcess } from '../sim/index.ts'
 import { SimulatedConnection, SimulatedProgram, untrackedWaits } from '../simulated-program.ts'
 import { History } from './history.ts'
@@ -59,11 +59,16 @@ export class Stage {
 
   /** Whether an outage of this program or of the cluster can have had an effect since a time. */
   hadOutage(name: string, sinceMs: Milliseconds): boolean {
-    const { faults, running, deployment, options, checkers } = this.world
-    const servers = [...running, ...deployment.members].map((server) => server.name)
-    if (checkers !== null) servers.push(...serversOf(checkers.committedConfiguration()))
+    const { faults, running, deployment, options } = this.world
+    const members = this.world.servers.filter((server) => this.isMember(server))
+    const servers = [...running, ...deployment.members, ...members].map((server) => server.name)
     const effectMs = this.isBeforeFaults && options.calmMs > 0 ? handOverMs : recoveryMs
     return faults.healthySince(name, 'cluster', ...servers) + effectMs * options.pace >= sinceMs
+  }
+
+  isMember({ id }: WorldServer): boolean {
+    const { checkers } = this.world
+    return checkers !== null && serversOf(checkers.committedConfiguration()).includes(id)
   }
 
   /** Whether a restore or a recovery can have undone writes since a time. */

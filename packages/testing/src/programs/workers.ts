@@ -5,7 +5,6 @@
  */
 import type { Random } from 'kontiki/internal/base/random.js'
 import type { HostPlan } from 'kontiki/internal/host'
-import { serversOf } from 'kontiki/internal/raft'
 import {
   activeVersion,
   type CrashKind,
@@ -69,7 +68,7 @@ export class SharedMembers implements Workload {
   afterTurn(server: WorldServer): void {
     const world = this.#world
     if (!this.#reloadedHosts?.length || activeVersion(world, server) < 2) return
-    for (const host of this.#reloadedHosts.filter((one) => this.#isMember(one.server))) {
+    for (const host of this.#reloadedHosts.filter((one) => this.#stage.isMember(one.server))) {
       const isOld = [...host.workers].some((one) => one.version === 1 && !one.isLeaving)
       const problem = `version 2 is active, but a worker of ${host.server.id} has version 1`
       this.#stage.check('versions await workers', isOld && problem)
@@ -130,15 +129,16 @@ export class SharedMembers implements Workload {
     if (this.#reloadedHosts !== null) return void host.addWorker(2)
     // A worker that reports no features blocks every activation. Add one only before an upgrade.
     const mayBeSilent = world.options.hasUpgrade && activeVersion(world, host.server) === 1
-    if (mayBeSilent) world.faults.addOutage('cluster', 'old worker', () => !this.#reloadedHosts)
-    host.addWorker(1, !(mayBeSilent && this.#random.chance(0.3)))
+    const isSilent = mayBeSilent && this.#random.chance(0.3)
+    if (isSilent) world.faults.addOutage('cluster', 'old worker', () => !this.#reloadedHosts)
+    host.addWorker(1, !isSilent)
   }
 
   /** Upgrades each host: a version 2 worker takes over the member, then the old workers stop. */
   #replaceWorkers(): void {
     const world = this.#world
     const hosts = [...this.#hosts.values()].filter(({ workers }) => workers.size > 0)
-    this.#reloadedHosts = hosts.filter((host) => host.isShared && this.#isMember(host.server))
+    this.#reloadedHosts = hosts.filter((host) => host.isShared && this.#stage.isMember(host.server))
     for (const host of hosts) {
       const old = [...host.workers]
       world.faults.addOutage('cluster', 'upgrade', () => old.some((one) => host.workers.has(one)))
@@ -148,10 +148,5 @@ export class SharedMembers implements Workload {
       }
       for (const one of old) world.later(this.#random.between(500, 8000), () => host.stop(one))
     }
-  }
-
-  #isMember({ id }: WorldServer): boolean {
-    const { checkers } = this.#world
-    return checkers !== null && serversOf(checkers.committedConfiguration()).includes(id)
   }
 }
