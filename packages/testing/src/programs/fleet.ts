@@ -98,9 +98,14 @@ export class Fleet implements Workload {
     const stage = this.#stage
     await stage.usersCreated
     for (const name of remoteProgramNames) this.#startRemote(name)
+    // A close is a fault if it kills workers, or can leave the write lock of SQL to expire.
+    const restartsEarly = stage.options.workersChance === 0 && stage.random.chance(0.6)
     for (;;) {
       await stage.sleep(stage.drawMs(500, 3000))
       if (stage.world.isHealed) return
+      // A lease outlasts one hand-over, but not several in a row.
+      if (stage.isBeforeFaults && (!restartsEarly || stage.hadOutage('cluster', stage.now)))
+        continue
       const running = [...this.#programs.values()].filter(({ isRunning }) => isRunning)
       if (running.length === 0) continue
       const program = stage.random.pick(running)
@@ -132,8 +137,6 @@ export class Fleet implements Workload {
     const servers = stage.world.deployment.members
     if (program.runtime.process.isPaused) return
     const areAllUp = servers.every((one) => one.isUp && !this.#closingServers.has(one))
-    // A close is a fault if it kills workers, or can leave the write lock of SQL to expire.
-    if (stage.isBeforeFaults && stage.options.workersChance > 0) return
     if (server !== null && (servers.length < 3 || !areAllUp)) return
     if (server !== null) this.#closingServers.add(server)
     const restart = async (): Promise<void> => {

@@ -6,6 +6,9 @@ import type { Stage } from './stage.ts'
 
 const outageCodes = /^(TIMEOUT|ABORTED|CLOSED|DISK_FULL|CONFLICT|NOT_ACTIVE|leaseNotFound)$/
 
+/** Without an outage, this is ample for any call: some runs have a timeout of a third of it. */
+const healthyCallMs = 3000
+
 /** Whether a fault explains the error of a call that the named program has made at `sinceMs`. */
 function isExplained(stage: Stage, name: string, sinceMs: number, error: unknown): boolean {
   const { code = '' } = error as { readonly code?: string }
@@ -19,11 +22,22 @@ function isExplained(stage: Stage, name: string, sinceMs: number, error: unknown
 
 /** Awaits a call that a program has just made. Throws its error, unless a fault explains it. */
 export function tolerate(stage: Stage, name: string, call: Promise<unknown>): Promise<unknown> {
-  const { now } = stage
-  return call.then(
-    () => stage.hadOutage(name, now) || stage.check('errors have a cause', null),
-    (error) => isExplained(stage, name, now, error) || Promise.reject(error),
-  )
+  const { now, world, options } = stage
+  let [isPending, healthyFromMs] = [true, -Infinity]
+  const sample = (): void => {
+    const fromMs = stage.now - healthyCallMs * options.pace
+    if (isPending && !stage.hadOutage(name, fromMs)) healthyFromMs = fromMs
+    if (isPending) world.later(1000 * options.pace, sample)
+  }
+  world.later(healthyCallMs * options.pace, sample)
+  const judge = (error: Error): void => {
+    // `call` can have many steps, so only the message tells when the failed one began.
+    const waitedMs = Number(/(?:answered within|timed out after) (\d+) ms/.exec(error.message)?.[1])
+    if (stage.now - waitedMs <= healthyFromMs || !isExplained(stage, name, now, error)) throw error
+  }
+  return call
+    .then(() => stage.hadOutage(name, now) || stage.check('errors have a cause', null), judge)
+    .finally(() => (isPending = false))
 }
 
 /** Whether the error is `SERVER_FAILED`, and the program's own server has really failed. */
