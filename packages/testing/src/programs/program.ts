@@ -144,9 +144,11 @@ export class Program {
     }
   }
 
-  /** Resolves when the cluster has answered a command of this program. */
-  probe(): Promise<void> {
-    return this.#store.retry(() => this.#useCounter())
+  /** Resolves when the cluster has answered a command of this program, and its last jobs. */
+  async probe(): Promise<void> {
+    await this.#store.retry(() => this.#useCounter())
+    if (this.name === 'p1' && this.#stage.options.activities.includes('queue'))
+      await new QueueUser(this.#stage, this.#checks.jobs, this.#store, this).addBurst()
   }
 
   async close(): Promise<void> {

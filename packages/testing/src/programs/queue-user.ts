@@ -74,6 +74,12 @@ export class QueueUser {
     }
   }
 
+  /** Overfills the cache of one lane, after the last restart of a worker. */
+  async addBurst(): Promise<void> {
+    await this.#owner.work(this.#stage.drawMs(2500, 3000))
+    await this.#addJobs(new Array(4).fill(undefined), false, 500 * this.#stage.options.pace)
+  }
+
   /** Runs a worker for a while. The last workers never stop, as a restart could hide stuck jobs. */
   async work(): Promise<void> {
     const [stage, owner] = [this.#stage, this.#owner]
@@ -104,10 +110,10 @@ export class QueueUser {
     })
   }
 
-  async #addJobs(ids: (string | undefined)[], replace: boolean): Promise<void> {
+  async #addJobs(ids: (string | undefined)[], replace: boolean, burstMs = 0): Promise<void> {
     const stage = this.#stage
     const { now } = stage
-    const jobs = ids.map((id) => this.#drawJob(id, replace))
+    const jobs = ids.map((id) => this.#drawJob(id, replace, burstMs))
     const results = await this.#queue.addAll(jobs).catch(({ cause }) => Promise.reject(cause))
     if (stage.hadRestore(now)) return
     for (const [at, { id, added }] of results.entries()) {
@@ -117,16 +123,16 @@ export class QueueUser {
     }
   }
 
-  #drawJob(id: string | undefined, replace: boolean): NewJob<JobInput> {
+  #drawJob(id: string | undefined, replace: boolean, burstMs: number): NewJob<JobInput> {
     const stage = this.#stage
     const { random } = stage
     const serial = ++this.#jobs.serialCount
-    const delayMs = random.chance(0.3) ? Math.ceil(stage.drawMs(1, 3000)) : 0
+    const delayMs = burstMs || (random.chance(0.3) ? Math.ceil(stage.drawMs(1, 3000)) : 0)
     const kind = random.chance(0.8) ? 'usual' : random.pick(['throws', 'is hopeless'] as const)
     return {
       input: { serial, kind, replace, dueMs: Math.floor(stage.now) + delayMs },
       ...{ id, replace, delay: `${delayMs}ms`, do: [{ put: orderKey, value: serial }] },
-      priority: random.pick(['high', 'normal', 'low'] as const),
+      priority: burstMs > 0 ? 'normal' : random.pick(['high', 'normal', 'low'] as const),
     }
   }
 
