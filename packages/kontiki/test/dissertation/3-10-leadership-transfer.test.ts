@@ -95,9 +95,11 @@ describe('the leader', () => {
   })
 
   test('chooses the voter with most of its log if no successor is named', () => {
-    const server = leading().propose('x')
-    server.receive(...acceptedBy('s3', server.takeSent('appendEntriesRequest')))
-    expect(transfer(server, null).takeSent('timeoutNowRequest')).toMatchObject([{ to: 's3' }])
+    for (const to of ['s2', 's3']) {
+      const server = leading().propose('x')
+      server.receive(...acceptedBy(to, server.takeSent('appendEntriesRequest')))
+      expect(transfer(server, null).takeSent('timeoutNowRequest')).toMatchObject([{ to }])
+    }
   })
 })
 

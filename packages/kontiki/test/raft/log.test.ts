@@ -152,3 +152,19 @@ test('indexes above 2^31 are found by their terms', () => {
   const found = [2, 3, 4, 5, 6, 7].map((term) => log.lastIndexNotAbove(term, base + 6) - base)
   expect(found).toEqual([0, 2, 2, 3, 3, 6])
 })
+
+test('entries that have left memory keep their terms, wherever the log is cut', () => {
+  const before = [1, 1, 2, 4, 4, 4, 5]
+  const outline = { tailBytes: 0, terms: [], tail: [], configurations: [] }
+  for (let released = 1; released <= before.length; released++) {
+    for (let from = 1; from <= before.length; from++) {
+      const log = new Log(entriesOf(before), 0, 0, outline)
+      log.release(released)
+      log.truncateSuffix(from)
+      for (const one of entriesOf([6, 7], from)) log.append(one)
+      log.release(from)
+      const found = Array.from({ length: log.lastIndex }, (_, at) => log.termAt(at + 1))
+      expect(found, `cut at ${from} of ${released}`).toEqual([...before.slice(0, from - 1), 6, 7])
+    }
+  }
+})

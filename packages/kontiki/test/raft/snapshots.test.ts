@@ -185,6 +185,16 @@ describe('sending a snapshot', () => {
     expect(bench.sent).toEqual([])
   })
 
+  test('a late acknowledgement of dropped entries does not start it again', () => {
+    const bench = behind({ snapshotChunkBytesMax: 4 })
+    read(bench)
+    bench.receive(answer(bench.takeOnly('installSnapshotRequest'), 4))
+    const early = appendEntries('s1', { term: 3, prev: [2, 1] })
+    bench.receive(accepted({ ...early, to: 's2', requestId: 1 }))
+    read(bench)
+    expect(bench.takeSent('installSnapshotRequest')).toMatchObject([{ offset: 4 }])
+  })
+
   test('an unanswered chunk is sent again', () => {
     const bench = behind()
     read(bench)
