@@ -1,8 +1,14 @@
-/** The background check of an open log, and its repair from memory. */
+/** The background check of an open log, its repair from memory, and the repairs at a start. */
 import { describe, expect, test } from 'vitest'
 import { noBytes } from '../../src/base/bytes.ts'
 import { entry } from '../../src/raft/index.ts'
-import { FileRepair, openSegmentedLog, SmallFiles } from '../../src/storage/index.ts'
+import {
+  countStart,
+  FileRepair,
+  openSegmentedLog,
+  repairSmallFiles,
+  SmallFiles,
+} from '../../src/storage/index.ts'
 import { FakeDisk, systemError } from './fake-disk.ts'
 import { checksum, identity } from './harness.ts'
 
@@ -166,3 +172,20 @@ describe('a repair', () => {
     expect(repair.step()).toEqual({ problems: [], needs: null })
   })
 })
+
+test.each(['intact', 'damaged', 'missing'])(
+  'a start repairs its count if identity.json is %s',
+  (state) => {
+    for (const name of ['starts', 'starts.json']) {
+      const { disk, log, flip } = running()
+      const before = disk.read('identity.json').slice()
+      countStart(disk, log.logId, 7, checksum)
+      flip(name, 0)
+      if (state === 'damaged') flip('identity.json', 0)
+      if (state === 'missing') disk.remove('identity.json')
+      repairSmallFiles(disk, checksum)
+      expect(disk.read('identity.json')).toEqual(before)
+      expect(countStart(disk, log.logId, 8, checksum).start, name).toBeGreaterThan(1)
+    }
+  },
+)

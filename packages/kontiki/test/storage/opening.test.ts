@@ -157,3 +157,21 @@ test('a segment header is read as it was written', () => {
   const disk = diskWith(new Map([['segment-0000000007.log', bytes]]))
   expect(readSegment(disk, 7, header.logId, checksum).header).toEqual(header)
 })
+
+test('a start deletes the files that a crash left incomplete, and no others', () => {
+  const disk = new FakeDisk()
+  openLog(disk).close(() => {})
+  disk.run()
+  const foreign = ['notes.tmp', 'segment-copy.tmp']
+  const own = ['identity.json', 'reserve', 'segment-0000000009.log', 'snapshot-own']
+  for (const name of [...foreign, ...own.map((one) => `${one}.tmp`)]) {
+    disk.create(name, Uint8Array.of(1), 1)
+  }
+  openLog(disk)
+  expect(
+    disk
+      .list()
+      .filter((name) => name.endsWith('.tmp'))
+      .sort(),
+  ).toEqual(foreign)
+})

@@ -1,10 +1,10 @@
 // Snapshots with their log: what is read is what was written, a crash at every step of writing,
 // publishing, trimming and replacing leaves a complete state, and damage is found and located.
-import { describe, expect, test } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
 import { crc32 } from '../../src/base/crc32.ts'
 import { Random } from '../../src/base/random.ts'
 import type { SnapshotChunk, SnapshotReader } from '../../src/ports/index.ts'
-import { openSegmentedLog, StorageError } from '../../src/storage/index.ts'
+import { MemorySnapshots, openSegmentedLog, StorageError } from '../../src/storage/index.ts'
 import { blockBytes, blockPosition } from '../../src/storage/snapshot-files.ts'
 import { diskWith, endsIn, FakeDisk, WorldEnd } from './fake-disk.ts'
 import { checksum, identity, openLog } from './harness.ts'
@@ -351,4 +351,19 @@ describe('a received snapshot', () => {
     expect(writer.checksum).not.toBe(0)
     expect(writer.checksumWith(new Uint8Array(0))).toBe(writer.checksum)
   })
+})
+
+test.each(['in memory', 'on disk'])('an abandoned snapshot %s calls back no more', (where) => {
+  for (const step of ['append', 'finish']) {
+    const disk = new FakeDisk()
+    const store = where === 'on disk' ? openLog(disk).snapshots : new MemorySnapshots(disk.soon)
+    const writer = store.begin('own', point(3, 1))
+    wait(disk, (done) => writer.append(Uint8Array.of(1), done))
+    const done = vi.fn()
+    if (step === 'append') writer.append(Uint8Array.of(2), done)
+    else writer.finish(done)
+    writer.abandon()
+    disk.run()
+    expect([done.mock.calls, store.latest], step).toEqual([[], null])
+  }
 })
