@@ -358,3 +358,26 @@ test('answers to requests of other parts of the server are ignored', () => {
   ] as const
   expect(answers.map((answer) => service.answer(answer))).toEqual([false, false, false, false])
 })
+
+test.each([1, 3])(
+  'a query that the state machine delays until entry %i is answered then',
+  (due) => {
+    const { service, machine, reads, query, apply, answers } = rig()
+    let index = 0
+    Object.assign(machine, { delayQuery: () => () => index >= due })
+    query(1)
+    service.answer({ kind: 'readGranted', readId: reads[0] as number, index })
+    while (index <= due + 1) {
+      expect(answers, `after entry ${index}`).toEqual(index < due ? [] : ['1 ok'])
+      apply(++index, 1)
+    }
+  },
+)
+
+test('a result that may be wrong does not reach the client', () => {
+  const { service, request, accept, answers } = rig()
+  request(1)
+  accept(1)
+  service.applied(entry(1, 1, 'session', noBytes), applied(1), true)
+  expect(answers).toEqual(['1 unknown'])
+})

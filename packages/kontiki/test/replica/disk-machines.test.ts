@@ -1,6 +1,8 @@
-/** When a server takes a snapshot that contains the files of its on-disk state machines. */
+/** On-disk state machines: when a snapshot contains their files, and which results are in doubt. */
 import { expect, test } from 'vitest'
+import { entry } from '../../src/raft/index.ts'
 import { DiskMachines } from '../../src/replica/disk-machines.ts'
+import { encodeSessionCommand } from '../../src/state-machine/index.ts'
 
 type Parts = ConstructorParameters<typeof DiskMachines>[0]
 
@@ -34,3 +36,27 @@ test.each([
   state.now += 60_000
   expect(disks.isCopyForMember).toBe(false)
 })
+
+test.each(['command', 'session'] as const)(
+  'only unconfirmed files put a %s entry in doubt',
+  (kind) => {
+    const runners = [5, Infinity].map((last) => ({ mayBeWrongAt: (index: number) => index > last }))
+    const [unconfirmed, confirmed, inMemory] = [0, 1, 2]
+    const diskCallOf = ([at = 0]: Uint8Array) => (at === inMemory ? null : { runner: runners[at] })
+    const parts = { runners: new Map(runners.entries()), machine: { diskCallOf } }
+    const disks = new DiskMachines(parts as unknown as Parts)
+    const doubtedAt = (index: number) =>
+      [unconfirmed, confirmed, inMemory].filter((machine) => {
+        const command = Uint8Array.of(machine)
+        const request = { timeMs: 0, clientId: 1, sequenceNum: 1, lowestUnanswered: 1, command }
+        const bytes =
+          kind === 'command' ? command : encodeSessionCommand({ kind: 'request', ...request })
+        return disks.mayBeWrong(entry(index, 1, kind, bytes), {
+          kind: 'applied',
+          response: command,
+          index,
+        })
+      })
+    expect([5, 6].map(doubtedAt)).toEqual([[], [unconfirmed]])
+  },
+)

@@ -125,6 +125,21 @@ test('one voter takes no snapshot before the check either', async () => {
   expect(await total()).toBe(3000)
 })
 
+test.each([0, 1])('a follower that replays %i commands takes snapshots again', async (count) => {
+  const { cluster, add, restart } = await start()
+  const id = (await cluster.leader()).id === 'a' ? 'b' : 'a'
+  const snapshot = async () => {
+    await add(1).then(() => cluster.sleep(1500))
+    await cluster.admin().takeSnapshot(cluster.addresses[id] as string)
+    const status = cluster.running.get(id)?.status()
+    expect(status).toMatchObject({ snapshotIndex: status?.lastApplied })
+  }
+  await snapshot()
+  await add(count)
+  expect(await restart({}, id)).toBe('serves')
+  await snapshot()
+})
+
 test('a new member with a changed rule leaves the agreement of the others', async () => {
   const { cluster, add, restart } = await start()
   await add(3)
