@@ -4,7 +4,7 @@
  */
 import { expect, test, vi } from 'vitest'
 import { Activator } from '../../src/host/activation.ts'
-import { clientQueryRequest, clientRequest } from '../../src/wire/index.ts'
+import { clientQueryRequest, clientRequest, requestOf } from '../../src/wire/index.ts'
 import { Bench } from '../raft/harness.ts'
 import { appendEntries } from '../raft/messages.ts'
 
@@ -73,4 +73,17 @@ test.each([
   handled.length = 0
   activator.release()
   expect(handled.length).toBe(count)
+})
+
+test.each([
+  ['a command', true, clientRequest(2, 0, 0, 0, usual)],
+  ['a registration', true, requestOf('register', 2, {})],
+  ['a query that needs the feature', true, queryOf(needsFeature)],
+  ['another query', false, queryOf(usual)],
+  ['a request for the status', false, requestOf('status', 2, { isBrief: true })],
+  ['a request of an operator', false, requestOf('admin', 2, { json: '{}' })],
+])('during an activation, the leader holds %s: %s', (_, isHeld, request) => {
+  const { activator } = activatorOn(new Bench().lead())
+  activator.holds(clientRequest(1, 0, 0, 0, needsFeature), () => {})
+  expect(activator.holds(request, () => {})).toBe(isHeld)
 })

@@ -24,14 +24,19 @@ function leader(addressOf = (id: string) => id) {
     client: { call },
   }
   const defer = (action: () => void) => action()
-  const parts = { clock: { now: () => 0 }, dialer: { later: () => () => {} }, defer }
+  const timers = new Set<() => void>()
+  const later = (_ms: number, action: () => void) => {
+    timers.add(action)
+    return () => timers.delete(action)
+  }
+  const parts = { clock: { now: () => 0 }, dialer: { later }, defer }
   const clock = new ClusterClock({ ...host, warn: () => {} } as never, parts as never)
   clock.start({
     ownWallClock: () => rightMs + 3_600_000,
     loggedTimestamp: () => 0,
     needsTimestamp: () => true,
   })
-  return { clock, state, asked, handled }
+  return { clock, state, asked, handled, timers }
 }
 
 test('a member is asked once until it answers, and not without an address', () => {
@@ -67,3 +72,25 @@ test.each(['{}', '{"clock":{"dateMs":"noon"}}', 'no JSON'])(
     expect(handled).toEqual([request])
   },
 )
+
+test('after a start, a member does not trust its own clock against another one', () => {
+  const { clock, asked, handled } = leader()
+  const json = JSON.stringify({ clock: { dateMs: rightMs, aheadMs: null } })
+  const seen = () => [clock.now(), clock.status.clock?.aheadMs, handled.length]
+  clock.holds(clientRequest(1, 0, 0, 0, Uint8Array.of(1)), () => {})
+  asked[0]?.answer({ error: null, json })
+  expect(seen()).toEqual([rightMs, null, 0])
+  asked[1]?.answer({ error: null, json })
+  expect(seen()).toEqual([rightMs, 3_600_000, 1])
+})
+
+test('if no member reports its clock, commands wait only once in each term', () => {
+  const { clock, state, handled, timers } = leader()
+  const holds = () => clock.holds(clientRequest(1, 0, 0, 0, Uint8Array.of(1)), () => {})
+  for (const term of [1, 2]) {
+    state.currentTerm = term
+    expect([holds(), holds()]).toEqual([true, true])
+    for (const expire of timers) expire()
+    expect([handled.splice(0).length, holds()]).toEqual([2, false])
+  }
+})

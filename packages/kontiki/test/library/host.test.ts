@@ -65,3 +65,19 @@ test('a leader that closes leaves no command of a client with an unknown outcome
   await closed
   expect(Math.max(...(await Promise.all(sent)))).toBe(41)
 })
+
+test('a server warns once of a member that was killed, and reports its return', async () => {
+  const cluster = await Cluster.start(3)
+  const leader = await cluster.leader()
+  await leader.propose({ add: 1 })
+  const warnings = warningsOf(leader)
+  const id = leader.id === 'a' ? 'b' : 'a'
+  cluster.kill(id)
+  await cluster.sleep(8000)
+  await cluster.open(id)
+  await cluster.sleep(3000)
+  expect(warnings).toEqual([
+    expect.stringContaining(`MEMBER_LOST member ${id} is unreachable`),
+    `MEMBER_BACK member ${id} is reachable again`,
+  ])
+})
