@@ -125,6 +125,27 @@ test('a request gets one run among all instances, and takes no slot away', async
   expect(await status()).toMatchObject({ failures: 0, last: { isRequested: false } })
 })
 
+test.each(['is cut off', 'stops the task', 'closes'])(
+  'a requested run is aborted if its instance %s',
+  async (event) => {
+    const { cluster, ada, request } = open()
+    const [stop, signals] = [new AbortController(), [] as AbortSignal[]]
+    const task = ({ signal }: Slot) => {
+      signals.push(signal)
+      return ada.sleep(25_000)
+    }
+    void ada.every('task', '@yearly', task, { ...quiet, signal: stop.signal })
+    await request()
+    await cluster.run(2000)
+    expect(signals.map(({ aborted }) => aborted)).toEqual([false])
+    if (event === 'is cut off') cluster.partition(['ada'])
+    else if (event === 'closes') void ada.close()
+    else stop.abort()
+    await cluster.run(event === 'is cut off' ? 20_000 : 100)
+    expect(signals.map(({ aborted }) => aborted)).toEqual([true])
+  },
+)
+
 test('a request reaches an instance that was cut off', async () => {
   const { cluster, ada, request } = open()
   let runs = 0
