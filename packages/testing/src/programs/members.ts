@@ -92,10 +92,8 @@ export class Members implements Workload {
       quotaBytes: options.smallQuotaBytes ?? firstQuotaBytes,
     }
     const embedded = new EmbeddedServer(world, null, running)
-    this.running.set(
-      server,
-      new SimulatedMember(embedded, machine, limits, { otherHashes: fakeHashes }),
-    )
+    const member = new SimulatedMember(embedded, machine, limits, { otherHashes: fakeHashes })
+    this.running.set(server, member)
     // Until `featuresFromMs`, the member offers only the features of an earlier release.
     const limit = (own: FeatureStatus): FeatureStatus => {
       return world.now < options.featuresFromMs ? { ...own, known: initialStoreFeatures } : own

@@ -107,11 +107,7 @@ export class Stage {
   /** Lets time pass until a task has ended. */
   *finish(what: string, task: Promise<unknown>): Script {
     let pending: string | null = `${what} does not end`
-    this.spawn(
-      task.then(() => {
-        pending = null
-      }),
-    )
+    this.spawn(task.then(() => (pending = null)))
     yield* this.world.waitUntil(() => pending)
   }
 

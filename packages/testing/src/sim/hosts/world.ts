@@ -171,13 +171,8 @@ export class HostWorld extends CheckedSimulation {
   /** Starts Raft's checkers. Call it before an initial member stores its first term. */
   watch(members: readonly { readonly id: ServerId; readonly incarnation: number }[]): void {
     const incarnations = new Map(members.map(({ id, incarnation }) => [id, incarnation]))
-    const initialConfiguration = makeConfiguration(
-      [...incarnations.keys()],
-      null,
-      [],
-      new Map(),
-      incarnations,
-    )
+    const voters = [...incarnations.keys()]
+    const initialConfiguration = makeConfiguration(voters, null, [], new Map(), incarnations)
     this.checkers = new Checkers(this.servers, { initialConfiguration })
   }
 

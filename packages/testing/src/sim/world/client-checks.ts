@@ -26,7 +26,6 @@ import {
   executeInModel,
   requestText,
   StoreHistory,
-  type StoreState,
 } from '../../linearizability/index.ts'
 import { type Rule, verify } from './rules.ts'
 import type { World } from './world.ts'
@@ -53,17 +52,8 @@ interface Write {
 export interface ClientRead {
   readonly query: StoreQuery
   readonly consistency: Consistency
-  /**
-   * The highest index acknowledged to any client before the read. A linearizable read must not be
-   * older.
-   */
+  /** The highest index acknowledged to any client before the read. */
   readonly floor: LogIndex
-}
-
-/** The state of the store after an entry that changed it. */
-interface StateAtIndex {
-  readonly index: LogIndex
-  readonly state: StoreState
 }
 
 /**
@@ -81,7 +71,8 @@ export class SerialOracle {
   /** The store after each revision. */
   readonly history: StoreHistory = new StoreHistory()
   readonly #writes: Write[] = []
-  readonly #states: StateAtIndex[] = [{ index: 0, state: emptyStore }]
+  /** The state of the store after each entry that changed it. */
+  readonly #states = [{ index: 0, state: emptyStore }]
   /** The queries that a server has begun in the middle of an entry, each after that index. */
   readonly #overlaps = new Set<string>()
   readonly #leases: LeaseExpiryCheck
@@ -141,7 +132,7 @@ export class SerialOracle {
     // The next entry's changes are already visible while its long result is encoded.
     const overlaps = this.#overlaps.has(`${index + 1} ${encodeStoreRequest(query)}`)
     const isRight = (overlaps ? [index, index + 1] : [index]).some((at) => {
-      const { state } = this.#states.findLast((moment) => moment.index <= at) as StateAtIndex
+      const state = this.#states.findLast((moment) => moment.index <= at)?.state ?? emptyStore
       return bytesEqual(encodeStoreResult(executeInModel(state, query, 0).result), answer)
     })
     const what = `a ${consistency} read at ${index}`
@@ -174,12 +165,10 @@ export class SerialOracle {
   }
 
   #executeInModel(write: Write, index: LogIndex, term: Term): void {
-    const before = (this.#states.at(-1) as StateAtIndex).state
+    const before = this.#states.at(-1)?.state ?? emptyStore
     // The model lacks checkpoints, which change nothing that a client can read.
-    const unchanged = {
-      state: before,
-      result: { kind: 'done', revision: before.revision },
-    } as const
+    const done = { kind: 'done', revision: before.revision } as const
+    const unchanged = { state: before, result: done }
     const { state, result } =
       write.request.kind === 'checkpoint' ? unchanged : executeInModel(before, write.request, term)
     if (state !== before) {
@@ -267,9 +256,8 @@ export class LeaseExpiryCheck {
 
   #check(leaseId: bigint, from: Milliseconds, secondsMax = Infinity): void {
     const { faults, serverIds, options } = this.#world
-    const { ttlSeconds, expiredAt, checkpointAt, renewedAt } = this.#leases.get(
-      leaseId,
-    ) as ObservedLease
+    const lease = this.#leases.get(leaseId) as ObservedLease
+    const { ttlSeconds, expiredAt, checkpointAt, renewedAt } = lease
     const old = checkpointAt < renewedAt && `lease ${leaseId} was renewed despite its checkpoint`
     if (checkpointAt < Infinity) verify(this.#world, 'a renewed lease has no older checkpoint', old)
     if (expiredAt === Infinity || serverIds.some((id) => faults.has(id, 'clockJumps', from))) return
