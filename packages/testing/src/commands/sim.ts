@@ -128,7 +128,14 @@ export function simCommand(alpo: AlpoSimulation | null = null): Command {
         .default(1)
         .conflicts(['seed', 'trace']),
     )
-    .option('--all-checks', 'fail if a check was active in no run')
+    .addOption(
+      new Option('--all-checks', 'fail if a check was active in no run').conflicts([
+        ...extraSimulations,
+        'foreign',
+        'workload',
+        'faults',
+      ]),
+    )
     .option('--trace', 'print every event')
     .option('--json', 'print one JSON object')
     .action(async (options: SimOptions, command: Command) => {
@@ -167,7 +174,7 @@ function checkOptions(options: SimOptions, alpo: AlpoSimulation | null, command:
 
 /** Rejects options that ALPO does not have. */
 function checkForAlpo(
-  { faults, foreign, jobs, programs, replica }: SimOptions,
+  { faults, foreign, jobs, programs, replica, allChecks }: SimOptions,
   alpoFaults: readonly FaultKind[],
   command: Command,
 ): void {
@@ -176,6 +183,7 @@ function checkForAlpo(
   if (foreign !== undefined) command.error('error: --foreign cannot be used with --protocol alpo')
   if (programs === true) command.error('error: --programs cannot be used with --protocol alpo')
   if (replica === true) command.error('error: --replica cannot be used with --protocol alpo')
+  if (allChecks === true) command.error('error: --all-checks cannot be used with --protocol alpo')
   if (jobs > 1) command.error('error: --jobs cannot be used with --protocol alpo')
 }
 
@@ -343,7 +351,7 @@ function printReport(
       ? null
       : { seed: failed.seed, ...failed.failure, replay: replayCommand(failed), commit: gitCommit() }
   const hit = { hit: marks.hitNames, missed: marks.missedNames }
-  console.log(JSON.stringify({ seconds, ...counts, marks: hit, sqlLeftOut, failure }))
+  console.log(JSON.stringify({ seconds, ...counts, marks: hit, sqlLeftOut, inactive, failure }))
   return hasPassed
 }
 

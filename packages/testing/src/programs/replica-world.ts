@@ -24,7 +24,6 @@ const rules = {
 type Rule = keyof typeof rules
 const checking = sim.defineChecks('replica', Object.keys(rules) as Rule[])
 
-const faultsMs = 20_000
 const limit = { timeoutMs: 1500 }
 /** Time for several elections, at the longest adaptive timeout of 5 s. */
 const recoveryMs = 30_000
@@ -51,9 +50,11 @@ export class ReplicaWorld extends sim.CheckedSimulation {
   /** The reported position of each command: 0 if it was not applied, and null if unknown. */
   readonly #positions: (number | null)[] = []
   #highestResult = 0
+  readonly #faultsMs: number
 
-  constructor(seed: number, size: number) {
+  constructor(seed: number, size: number, faultsMs: number) {
     super()
+    this.#faultsMs = faultsMs
     const random = new Random(`replica ${seed}`)
     const faults = ['partitions', 'oneWayCuts', 'kills', 'blackouts', 'pauses']
     const timing = () => ({ everyMs: random.pick([3000, 8000, 30_000]), forMs: 500 })
@@ -80,6 +81,8 @@ export class ReplicaWorld extends sim.CheckedSimulation {
   }
 
   async play(): Promise<void> {
+    // Begin in a microtask: after a thread's message, the first tick would precede the promises.
+    await Promise.resolve()
     let isOver = false
     void this.#operate().then(() => (isOver = true), this.#threw)
     while (!isOver && this.failure === null) {
@@ -165,7 +168,11 @@ export class ReplicaWorld extends sim.CheckedSimulation {
     const { random, servers } = this
     void this.#disturb().catch(this.#threw)
     await this.#insist('ready', (api) => api.ready(limit))
-    for (let untilRecovery = random.integer(1, 4); this.now < faultsMs; await this.#sleep(1000)) {
+    for (
+      let untilRecovery = random.integer(1, 4);
+      this.now < this.#faultsMs;
+      await this.#sleep(1000)
+    ) {
       if (untilRecovery-- === 0) await this.#recover()
       const old = random.pick(this.#members)
       const isLost = this.#members.length >= 3 && random.chance(0.4)
@@ -192,7 +199,7 @@ export class ReplicaWorld extends sim.CheckedSimulation {
     const { random, servers, nemesis, connections } = this
     for (const { place } of servers) nemesis.record(place, 'loss', () => !connections.isCalm)
     for (const server of servers) server.start()
-    for (nemesis.begin(); this.now < faultsMs; await this.#sleep(random.between(0, 50))) {
+    for (nemesis.begin(); this.now < this.#faultsMs; await this.#sleep(random.between(0, 50))) {
       const { api, isActive } = random.pick(servers)
       if (isActive && api !== null) this.#call(api, random.chance(0.3)).catch(this.#threw)
     }

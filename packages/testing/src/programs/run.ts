@@ -53,7 +53,7 @@ async function runAll(...given: Parameters<typeof runSeed>): Promise<RunResult> 
   const [seed, overrides] = given
   let result = runSeed(...given)
   if (includesRun('replica', result)) {
-    const replicas = new ReplicaWorld(seed, overrides.servers ?? 3)
+    const replicas = new ReplicaWorld(seed, overrides.servers ?? 3, (overrides.safetyMs * 2) / 3)
     await replicas.play()
     result = withRun(result, 'replica', replicas)
   }

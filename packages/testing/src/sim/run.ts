@@ -241,10 +241,13 @@ export class Summary {
     const { hitNames, missedNames } = this.marks
     const checks = Object.entries(this.checks).sort(([, one], [, other]) => one - other)
     const active = checks.filter(([, count]) => count > 0)
-    const least = checks.slice(0, leastActiveShown).map(([name, n]) => `${name} ${number(n)}`)
+    const least = active.slice(0, leastActiveShown).map(([name, n]) => `${name} ${number(n)}`)
     // Only the simulation of the core has these counts, and flags such as `--on-disk` skip it.
     const hasCore = this.messages + this.elections + this.proposals > 0
     const events = `events     ${number(this.events)}`
+    const coverage =
+      `coverage   ${hitNames.length} of ${markNames.length} situations` +
+      (missedNames.length === 0 ? '' : `; not: ${missedNames.join(', ')}`)
     const withCore = [
       `${events}, ${number(this.messages)} messages, ` +
         `${number(this.elections)} ${this.elections === 1 ? 'election' : 'elections'}`,
@@ -258,8 +261,8 @@ export class Summary {
       ...(hasCore ? withCore : [events]),
       `faults     ${faults.join(', ') || 'none'}`,
       `checks     ${active.length} of ${checks.length} were active; least: ${least.join(', ')}`,
-      `coverage   ${hitNames.length} of ${markNames.length} situations` +
-        (missedNames.length === 0 ? '' : `; not: ${missedNames.join(', ')}`),
+      // The run of replicas has no coverage marks.
+      ...(hitNames.length > 0 ? [coverage] : []),
       ...(hasCore ? [`recovered  within ${(this.healedMsMax / 1000).toFixed(2)} s`] : []),
     ]
   }

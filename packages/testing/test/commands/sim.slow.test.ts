@@ -58,8 +58,16 @@ describe('kontiki sim', () => {
     expect(run('--seed', '2').checks[check]).toBe(0)
   })
 
+  test('a run of replicas is the same in a thread, and obeys --minutes', () => {
+    const args = ['sim', '--replica', '--from', '2', '--seeds', '1', '--json']
+    const events = (...more: string[]) => JSON.parse(kontiki(...args, ...more).out).events
+    const inThread = events('--jobs', '2')
+    expect(inThread).toBe(events())
+    expect(events('--minutes', '0.001')).toBeLessThan(inThread / 2)
+  })
+
   test('--all-checks fails, and names only the checks that were never active', () => {
-    const { status, out } = kontiki('sim', '--seed', '1', '--replica', '--all-checks')
+    const { status, out } = kontiki('sim', '--seed', '4', '--all-checks')
     const verdict = out.trimEnd().split('\n').at(-1)
     expect(status).toBe(1)
     expect(verdict).toMatch(/^FAILED, never active: .*deploys: a wrong migration loses nothing/)
@@ -69,6 +77,8 @@ describe('kontiki sim', () => {
   test.each([
     [['--replica', '--faults', 'loss'], /cannot be used with/],
     [['--replica', '--protocol', 'alpo'], /--replica cannot be used/],
+    [['--replica', '--all-checks'], /cannot be used with/],
+    [['--all-checks', '--protocol', 'alpo'], /--all-checks cannot be used/],
     [['--faults', 'gremlins'], /no fault gremlins/],
     [['--minutes', '0'], /number of minutes/],
     [['--servers', '10'], /whole number from 1 to 9/],
