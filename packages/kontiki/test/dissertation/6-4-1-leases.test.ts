@@ -119,6 +119,9 @@ describe('there is no lease', () => {
     }
     expect(server.state).toMatchObject({ transfer: null, role: { kind: 'leader' } })
     expect(readsAtOnce(server)).toBe(false)
+    server.step({ kind: 'paused' }).elapse(50)
+    server.receive(...acceptedBy('s2', server.takeSent('appendEntriesRequest')))
+    expect(readsAtOnce(server), 'after a suspension').toBe(false)
   })
 
   test('but again after a transfer in which the successor was never asked', () => {

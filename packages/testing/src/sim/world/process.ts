@@ -222,6 +222,8 @@ function createProcess(world: World, owner: SimServer): Process {
     host: owner.id,
     isGone: false,
     now: () => owner.clock.now(),
+    // A false alarm each second: it may end a leader's lease, but must never begin one.
+    suspendedMs: () => Math.floor(Math.min(world.now, world.options.safetyMs) / 1000),
     wakeAt: (deadline, wake) => {
       if (!process.isGone) owner.clock.wakeAt(deadline, wake)
     },

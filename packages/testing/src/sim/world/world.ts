@@ -122,8 +122,15 @@ export class World extends CheckedSimulation {
     if (this.clients !== null) owner.readChecks.sent(message)
     if (this.#mayEmptyDisks) this.identities.stamp(owner, message)
     const isSwallowed = shortRequests.isAnsweredBy(message) && !network.isCut(owner.place, to)
-    const fate = isSwallowed ? 'lost' : network.send(owner.place, to, message)
+    const isIgnored = message.kind === 'timeoutNowRequest' && this.#losesTransfers
+    const fate = isSwallowed || isIgnored ? 'lost' : network.send(owner.place, to, message)
     this.observer.sent(owner, message, fate)
+  }
+
+  /** Whether each TimeoutNow is lost now, so that its sender continues to lead, without leases. */
+  get #losesTransfers(): boolean {
+    const { raft, faults, safetyMs } = this.options
+    return raft.leaseClockDriftMax != null && faults.includes('loss') && this.now < safetyMs / 2
   }
 
   answered(owner: SimServer, life: ServerProcess, answer: Answer): void {
