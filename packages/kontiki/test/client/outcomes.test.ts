@@ -280,6 +280,22 @@ describe('outcomes', () => {
     expect(again.result?.error).toBeNull()
   })
 
+  test.each([
+    ['diskFull', 'DISK_FULL'],
+    ['tooLarge', 'TOO_LARGE'],
+    ['denied', 'DENIED'],
+    ['badRequest', 'REFUSED'],
+  ] as const)('a repeat gets %s after an unanswered attempt: unknown', (status, code) => {
+    const { world, cluster, client } = setUp()
+    cluster.answers = ({ kind }) => kind !== 'clientRequest'
+    const pending = client.request('x')
+    world.runUntil(() => cluster.executed.length > 0)
+    cluster.answers = () => true
+    cluster.refuse = ({ kind }) => (kind === 'clientRequest' ? status : null)
+    world.runUntil(() => pending.result !== null)
+    expect(pending.result?.error).toMatchObject({ code, outcome: 'unknown' })
+  })
+
   test("beyond the client's limits operations fail at once, and the others continue", () => {
     const { world, client } = setUp({ outstandingMax: 3, outstandingBytesMax: 1000 })
     const pending = ['a', 'b', 'c', 'd'].map((command) => client.request(command))

@@ -20,13 +20,21 @@ import type { Outcome } from 'kontiki/internal/state-machine'
 import {
   checkpointsFeature,
   decodeStoreResult,
+  encodeStoreRequest,
   type StoreCommand,
   type StoreQuery,
   type StoreResult,
   type StoreSizes,
   StoreUpkeep,
 } from 'kontiki/internal/store'
-import { type ClientRequestMessage, type Consistency, clientRequest } from 'kontiki/internal/wire'
+import {
+  type ClientRequestMessage,
+  type Consistency,
+  clientQueryRequest,
+  clientRequest,
+  type RequestOf,
+  responseTo,
+} from 'kontiki/internal/wire'
 import { requestText } from '../../linearizability/index.ts'
 import { SimConnections, type SimProcess } from '../network/connections.ts'
 import { ClusterProcess } from '../time/process.ts'
@@ -55,6 +63,8 @@ const writesPerThrow = 16
 /** How often leases are expired and the history is compacted. Longer would end leases late. */
 const upkeepIntervalMs: Milliseconds = 500
 
+const diskFull = { status: 'diskFull', message: 'simulated' } as const
+
 const outcomeFields = ['kind', 'index', 'response', 'message', 'clientId', 'why']
 
 export class Clients {
@@ -71,6 +81,8 @@ export class Clients {
   readonly #hosts = new Map<string, StoreHost & ObservedServer>()
   readonly promptReads: PromptReads | null
   readonly #features: readonly string[]
+  /** The commands that have reached a leader, by session and sequence number. */
+  readonly #attempted = new Set<string>()
   #probeClient: ClientCore | null = null
   #probeCount = 0
 
@@ -150,6 +162,7 @@ export class Clients {
       handleClient: (request, reply) => {
         const takes = request.kind === 'clientRequest' && life.state.role.kind === 'leader'
         if (request.kind === 'watchRequest') life.replica.handleClient(request, reply)
+        else if (takes && this.#refusesRepeat(request)) reply(responseTo(request, diskFull))
         else this.ask(owner, this.#asForwarded(owner, request), reply)
         if (takes) this.#world.director?.accepted(owner)
       },
@@ -157,6 +170,16 @@ export class Clients {
     for (let port = 1; port <= portMax; port++) {
       this.#world.connections.listen(`${id}:${port}`, process, listener)
     }
+  }
+
+  /** Decides to refuse an attempt for good, although an earlier one may be in the log. */
+  #refusesRepeat({ clientId, sequenceNum }: RequestOf<'command'>): boolean {
+    const key = `${clientId} ${sequenceNum}`
+    const isRepeat = clientId > 0 && this.#attempted.has(key)
+    this.#attempted.add(key)
+    const { faults, safetyMs } = this.#world.options
+    const mayBeFull = this.#world.now < safetyMs && faults.includes('fullDisks')
+    return isRepeat && mayBeFull && this.#random.chance(0.15)
   }
 
   /** Passes a server's role changes on to its state machine and to the lease checker. */
@@ -315,7 +338,7 @@ export class Clients {
   /** Sends a command of a server's upkeep to the leader, after a delay that allows an election. */
   #propose({ owner }: StoreHost, request: StoreCommand): void {
     const world = this.#world
-    if (request.kind === 'revokeLease') world.marks.hit('lease ended after its time')
+    if (request.kind === 'revokeLease') this.#renewTooLate(owner, request.leaseId)
     const { command } = this.oracle.ask(request, world.now, false)
     this.#trace(owner.id, requestText(request))
     if (request.kind !== 'checkpoint') this.#history.call(owner.id, request, this.#timeText())
@@ -325,6 +348,17 @@ export class Clients {
       const leader = this.#hosts.get((world.leader ?? owner).id)
       if (leader?.owner.isActive !== true) return
       leader.life.replica.handleClient(clientRequest(1, 0, 0, 0, command), () => {})
+    })
+  }
+
+  /** Sends a renewal that races with the revocation of its lease. At most one may succeed. */
+  #renewTooLate(owner: SimServer, leaseId: bigint): void {
+    this.#world.marks.hit('lease ended after its time')
+    if (this.#world.now >= this.#world.options.safetyMs) return
+    const { done } = this.renew(owner.id, leaseId)
+    const query = encodeStoreRequest({ kind: 'renewLease', leaseId })
+    this.ask(owner, clientQueryRequest(1, 'linearizable', query), (answer) => {
+      if (answer.status === 'ok' && 'response' in answer) done({ ...answer, error: null })
     })
   }
 
