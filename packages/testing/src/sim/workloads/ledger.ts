@@ -10,6 +10,7 @@ import type { ClientCore, RequestResult } from 'kontiki/internal/client'
 import { defineDiskMachine } from 'kontiki/internal/library'
 import { featuresOfMachine, lostFiles, runnerOf } from 'kontiki/internal/state-machine'
 import { machinePrefix, memberMachine } from 'kontiki/internal/store-api'
+import { clientRequest } from 'kontiki/internal/wire'
 import type { CrashKind } from '../disk/disk.ts'
 import { SimFolders } from '../disk/folders.ts'
 import { checking } from '../hosts/checks.ts'
@@ -134,6 +135,7 @@ export class Ledger extends WorldPart implements Workload {
   /** Stalls the leader's ledger files. The other members must still answer a client in time. */
   *afterRecovery(): Script {
     const { world } = this
+    if (world.options.kind === 'onDisk') yield* this.#sendOutOfOrder()
     const { leader, options, deployment } = world
     if (options.kind !== 'onDisk' || deployment.members.length < 2 || leader === null) return
     checking('a stalled state machine stops no cluster')
@@ -145,6 +147,29 @@ export class Ledger extends WorldPart implements Workload {
     else world.fail('liveness', `the ledger of ${leader.id} stops all members: ${error.message}`)
     files.storageFault = null
     yield* world.waitForRecovery('a stalled ledger')
+  }
+
+  /** Sends a batch in which commands arrive after later ones, whose client had given them up. */
+  *#sendOutOfOrder(): Script {
+    const { world } = this
+    const leader = () => world.leader?.running?.host.member.replica
+    for (let i = 0; i < 50 && leader()?.state.role.kind !== 'leader'; i++) yield* world.wait(100)
+    let clientId = 0
+    leader()?.handleClient({ kind: 'registerClientRequest', requestId: 1 }, (answer) => {
+      if ('clientId' in answer) clientId = answer.clientId
+    })
+    yield* world.wait(200)
+    if (clientId === 0) return
+    for (const number of [1, 3, 2, ...this.#random.shuffle([4, 5, 6, 7])]) {
+      const serial = ++this.#lastSerial
+      const command = concatBytes([this.#prefix, bytesOfNumber(serial)])
+      leader()?.handleClient(clientRequest(number, clientId, number, number, command), (answer) => {
+        if (answer.status === 'sessionExpired') this.#reportedAsNotApplied.push(serial)
+      })
+    }
+    leader()?.handleClient({ kind: 'closeSessionRequest', requestId: 8, clientId }, () => {})
+    yield* world.wait(300)
+    yield* world.waitForRecovery('commands out of order')
   }
 
   check(): void {
