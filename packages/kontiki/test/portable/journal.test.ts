@@ -89,6 +89,16 @@ test.each([true, false])('a crash at any write leaves a valid log (torn: %s)', a
   }
 })
 
+test('entries survive a restart after a truncation that deletes no record', async () => {
+  const storage = memoryStorage()
+  const journal = new Journal(storage, identity)
+  await journal.open()
+  await journal.save([batch(1, 1, 3)], [])
+  await journal.save([batch(2, 3, 2, true)], [])
+  const { entries } = await new Journal(storage, identity).open()
+  expect(entries.map(({ term }) => term)).toEqual([1, 1, 2, 2])
+})
+
 test('a vote is stored, also in a term that is stored already', async () => {
   const storage = memoryStorage()
   const journal = new Journal(storage, identity)

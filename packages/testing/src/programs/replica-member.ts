@@ -5,7 +5,7 @@ import type { Recovered, SaveBatch } from 'kontiki/internal/ports'
 import type { RaftState } from 'kontiki/internal/raft'
 import { Replica } from 'kontiki/internal/replica'
 import { decodeDatagram } from 'kontiki/internal/wire'
-import { ClusterProcess, ObservedStorage } from '../sim/index.ts'
+import { ClusterProcess, faultNamed, ObservedStorage } from '../sim/index.ts'
 import type { ReplicaWorld } from './replica-world.ts'
 
 export class ReplicaMember {
@@ -24,6 +24,9 @@ export class ReplicaMember {
   commands: number[] = []
   receive: (message: Uint8Array) => void = () => {}
   #incarnation = -1
+  /** The index of the last entry that a restart would find. */
+  #storedIndex = 0
+  #isTruncating = false
   #unsaved: readonly SaveBatch[] = []
 
   constructor(world: ReplicaWorld, place: number) {
@@ -73,8 +76,10 @@ export class ReplicaMember {
     } catch (error) {
       if (!String(error).includes('must be an empty storage')) throw error
     }
+    // A leader with a long log makes a follower truncate its own, instead of sending a snapshot.
+    const raft = { ...world.options.raft, ...(this.place % 2 === 1 && { trailingEntriesMax: 200 }) }
     this.api = await portable.openReplicaOn(runtime, {
-      ...{ id, storage, messageBytesMax: world.messageBytesMax, raft: world.options.raft },
+      ...{ id, storage, messageBytesMax: world.messageBytesMax, raft },
       ...(this.isFounder ? { voters: world.serverIds.slice(1) } : { join: true }),
       snapshots: { logEntriesMax: world.random.pick([3, 3, 6, 50]), acceptChangedReplay: false },
       stateMachine: {
@@ -101,9 +106,15 @@ export class ReplicaMember {
     world.checkers?.restarted(id, recovered)
     const saving = (batches: readonly SaveBatch[]): void => {
       this.#unsaved = batches
+      // A leader that is cut off appends entries which it must truncate later.
+      if (world.leader === this && !world.connections.isCalm && world.random.chance(0.03))
+        faultNamed('partitions').strikeServer?.(world.nemesis, this, 800)
       world.checkers?.saving(id, batches)
     }
-    const saved = (): void => {
+    const saved = (batches: readonly SaveBatch[]): void => {
+      const index = batches.at(-1)?.entries.at(-1)?.index ?? 0
+      const seen = `${id} has saved entry ${index}, but would restart with ${this.#storedIndex}`
+      world.require('a storage opens after each write', index <= this.#storedIndex, seen)
       this.#unsaved = []
       world.checkers?.saved(id)
     }
@@ -132,7 +143,11 @@ export class ReplicaMember {
   async #checkDisk(): Promise<void> {
     const [world, { disk, id, state }] = [this.#world, this]
     const journal = new portable.Journal(disk, { id, clusterId: '', incarnation: 0 })
-    const problem = await journal.read().then(() => '', String)
+    const problem = await journal.read().then(({ entries }) => {
+      this.#storedIndex = entries.at(-1)?.index ?? journal.state.snapshot?.lastIndex ?? 0
+      return ''
+    }, String)
+    this.#isTruncating = journal.state.deletingFrom > 1
     const isValid = problem === '' || problem.includes('recoverReplica has not completed')
     world.require('a storage opens after each write', isValid, `on ${id}, ${problem}`)
     const covered = journal.state.snapshot?.lastIndex
@@ -150,7 +165,9 @@ export class ReplicaMember {
       const stallMs = world.strikes(0.005, this, 'slowDisks') ? 800 : 0
       const waitMs = stallMs + random.between(0, world.options.syncMs)
       await new Promise<void>((resolve) => process.after(waitMs, resolve))
-      const isTorn = world.strikes(source && !this.api ? 0.08 : 0.004, this, 'failingDisks')
+      // Recoveries and truncations are rare and take several writes, so more of those fail.
+      const tearChance = this.api ? this.#isTruncating && 0.4 : source && 0.08
+      const isTorn = world.strikes(tearChance || 0.004, this, 'failingDisks')
       for (const step of steps) {
         if (!isTorn || random.chance(0.5)) step()
         if (step === steps[0] || step === steps.at(-1)) await this.#checkDisk()
