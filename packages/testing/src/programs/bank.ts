@@ -133,6 +133,7 @@ export class Bank implements Workload {
   #transfer(db: Database, work: (ms: number) => Promise<void>): Promise<void> {
     const { random } = this.#stage
     return this.#sendAndRecord((transfer) => {
+      if (random.chance(0.2)) return this.#withCondition(db, transfer, work)
       if (random.chance(0.6)) return this.#inTransaction(db, transfer, work)
       if (random.chance(0.2)) return db.batch([...statementsOf(transfer), failing])
       return random.chance(0.5) ? db.batch(statementsOf(transfer)) : db.call('transfer', transfer)
@@ -158,17 +159,14 @@ export class Bank implements Workload {
 
   /** Transfers by read-modify-write. Some transactions are slow, and lose the write lock. */
   async #inTransaction(db: Database, transfer: Transfer, work: (ms: number) => Promise<void>) {
-    const { random, marks, world, isBeforeFaults } = this.#stage
+    const { random, marks } = this.#stage
     const [, source, target, amount] = transfer
     let runs = 0
     await db.transaction(async (tx) => {
       if (++runs > 1) marks.hit('SQL transaction repeated after a conflict')
       const add = async (id: number, change: number): Promise<number> => {
         const balance = Number((await tx.get(balanceSql, [id]))?.balance)
-        const ms = !isBeforeFaults && random.chance(0.1) ? random.pick([50, 50, 3000]) : 0
-        const untilMs = world.now + ms
-        if (ms > 50) world.faults.addOutage('cluster', 'slow writer', () => world.now < untilMs)
-        if (ms > 0) await work(ms)
+        await this.#sometimesWork(work, 0.1)
         await tx.run('UPDATE accounts SET balance = ? WHERE id = ?', [balance + change, id])
         return balance
       }
@@ -180,6 +178,27 @@ export class Bank implements Workload {
       await tx.exec(`${insertTransferSql} (?, ?, ?, ?, ?)`, [...transfer, seen])
     })
     marks.hit('SQL transaction committed')
+  }
+
+  /** Transfers if a balance is unchanged. Only `expectRows` ensures that: no result is read. */
+  async #withCondition(db: Database, transfer: Transfer, work: (ms: number) => Promise<void>) {
+    const [, source, , amount] = transfer
+    const seen = Number((await db.get(balanceSql, [source]))?.balance)
+    const sql = 'UPDATE accounts SET balance = balance - ? WHERE id = ? AND balance = ?'
+    const debit = { sql, params: [amount, source, seen], expectRows: 1 }
+    await db.transaction(async (tx) => {
+      await tx.batch([debit, ...statementsOf(transfer).slice(-1)])
+      await tx.exec(`${insertTransferSql} (?, ?, ?, ?, ?)`, [...transfer, seen])
+      await this.#sometimesWork(work, 0.6)
+    })
+  }
+
+  async #sometimesWork(work: (ms: number) => Promise<void>, chance: number): Promise<void> {
+    const { random, world, isBeforeFaults } = this.#stage
+    const ms = !isBeforeFaults && random.chance(chance) ? random.pick([50, 50, 3000]) : 0
+    const untilMs = world.now + ms
+    if (ms > 50) world.faults.addOutage('cluster', 'slow writer', () => world.now < untilMs)
+    if (ms > 0) await work(ms)
   }
 
   /** Checks that a query sees only complete transfers, and all acknowledged or seen ones. */
