@@ -143,10 +143,9 @@ export class ReplicaMember {
   async #checkDisk(): Promise<void> {
     const [world, { disk, id, state }] = [this.#world, this]
     const journal = new portable.Journal(disk, { id, clusterId: '', incarnation: 0 })
-    const problem = await journal.read().then(({ entries }) => {
-      this.#storedIndex = entries.at(-1)?.index ?? journal.state.snapshot?.lastIndex ?? 0
-      return ''
-    }, String)
+    const log = await journal.read().catch(String)
+    const [problem, count] = typeof log === 'string' ? [log, 0] : ['', log.entries.length]
+    this.#storedIndex = (journal.state.snapshot?.lastIndex ?? 0) + count
     this.#isTruncating = journal.state.deletingFrom > 1
     const isValid = problem === '' || problem.includes('recoverReplica has not completed')
     world.require('a storage opens after each write', isValid, `on ${id}, ${problem}`)

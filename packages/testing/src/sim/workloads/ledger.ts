@@ -135,7 +135,7 @@ export class Ledger extends WorldPart implements Workload {
   /** Stalls the leader's ledger files. The other members must still answer a client in time. */
   *afterRecovery(): Script {
     const { world } = this
-    if (world.options.kind === 'onDisk') yield* this.#sendOutOfOrder()
+    if (world.options.kind === 'onDisk') yield* this.#sendOutOfOrder(world)
     const { leader, options, deployment } = world
     if (options.kind !== 'onDisk' || deployment.members.length < 2 || leader === null) return
     checking('a stalled state machine stops no cluster')
@@ -150,8 +150,7 @@ export class Ledger extends WorldPart implements Workload {
   }
 
   /** Sends a batch in which commands arrive after later ones, whose client had given them up. */
-  *#sendOutOfOrder(): Script {
-    const { world } = this
+  *#sendOutOfOrder(world: HostWorld): Script {
     const leader = () => world.leader?.running?.host.member.replica
     for (let i = 0; i < 50 && leader()?.state.role.kind !== 'leader'; i++) yield* world.wait(100)
     let clientId = 0

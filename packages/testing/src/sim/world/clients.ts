@@ -27,14 +27,8 @@ import {
   type StoreSizes,
   StoreUpkeep,
 } from 'kontiki/internal/store'
-import {
-  type ClientRequestMessage,
-  type Consistency,
-  clientQueryRequest,
-  clientRequest,
-  type RequestOf,
-  responseTo,
-} from 'kontiki/internal/wire'
+import type { ClientRequestMessage, Consistency, RequestOf } from 'kontiki/internal/wire'
+import { clientQueryRequest, clientRequest, responseTo } from 'kontiki/internal/wire'
 import { requestText } from '../../linearizability/index.ts'
 import { SimConnections, type SimProcess } from '../network/connections.ts'
 import { ClusterProcess } from '../time/process.ts'
@@ -64,7 +58,6 @@ const writesPerThrow = 16
 const upkeepIntervalMs: Milliseconds = 500
 
 const diskFull = { status: 'diskFull', message: 'simulated' } as const
-
 const outcomeFields = ['kind', 'index', 'response', 'message', 'clientId', 'why']
 
 export class Clients {
@@ -174,9 +167,8 @@ export class Clients {
 
   /** Decides to refuse an attempt for good, although an earlier one may be in the log. */
   #refusesRepeat({ clientId, sequenceNum }: RequestOf<'command'>): boolean {
-    const key = `${clientId} ${sequenceNum}`
-    const isRepeat = clientId > 0 && this.#attempted.has(key)
-    this.#attempted.add(key)
+    const isRepeat = clientId > 0 && this.#attempted.has(`${clientId} ${sequenceNum}`)
+    this.#attempted.add(`${clientId} ${sequenceNum}`)
     const { faults, safetyMs } = this.#world.options
     const mayBeFull = this.#world.now < safetyMs && faults.includes('fullDisks')
     return isRepeat && mayBeFull && this.#random.chance(0.15)

@@ -116,21 +116,17 @@ export class World extends CheckedSimulation {
 
   send(owner: SimServer, given: Message): void {
     const to = this.#placeById.get(given.to) as number
-    const { network, shortRequests } = this
+    const { network, shortRequests, options, now } = this
     const message = network.isCalm(owner.place, to) ? given : shortRequests.shorten(given)
     this.checkers.sent(message)
     if (this.clients !== null) owner.readChecks.sent(message)
     if (this.#mayEmptyDisks) this.identities.stamp(owner, message)
     const isSwallowed = shortRequests.isAnsweredBy(message) && !network.isCut(owner.place, to)
-    const isIgnored = message.kind === 'timeoutNowRequest' && this.#losesTransfers
+    // After a lost TimeoutNow, its sender continues to lead, and must do so without leases.
+    const mayLose = message.kind === 'timeoutNowRequest' && options.raft.leaseClockDriftMax != null
+    const isIgnored = mayLose && options.faults.includes('loss') && now < options.safetyMs / 2
     const fate = isSwallowed || isIgnored ? 'lost' : network.send(owner.place, to, message)
     this.observer.sent(owner, message, fate)
-  }
-
-  /** Whether each TimeoutNow is lost now, so that its sender continues to lead, without leases. */
-  get #losesTransfers(): boolean {
-    const { raft, faults, safetyMs } = this.options
-    return raft.leaseClockDriftMax != null && faults.includes('loss') && this.now < safetyMs / 2
   }
 
   answered(owner: SimServer, life: ServerProcess, answer: Answer): void {
