@@ -71,13 +71,12 @@ describe('the content of folders', () => {
     expectTidy(bin, rules.programViolations)
   })
 
-  test('dependencies have exact versions', () => {
-    const listed = ['.', ...packages].flatMap((folder) => {
-      const { dependencies, devDependencies } = packageFile(folder)
-      return Object.entries({ ...dependencies, ...devDependencies })
-    })
-    for (const [name, version] of listed) {
-      expect(`${name} ${version}`).toMatch(/ (npm:\w+@)?\d+\.\d+\.\d+$/)
+  test('tools have exact versions, and users get the fixes of dependencies', () => {
+    for (const { dependencies, devDependencies } of ['.', ...packages].map(packageFile)) {
+      for (const [name, version] of Object.entries({ ...dependencies, ...devDependencies })) {
+        const isInstalled = name in (packageFile('.').dependencies ?? {})
+        expect(version, name).toMatch(isInstalled ? /^\^[\d.]+$/ : /^(npm:\w+@)?\d+\.\d+\.\d+$/)
+      }
     }
   })
 })

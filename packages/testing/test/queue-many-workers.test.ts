@@ -3,7 +3,7 @@ import { StoreConnection } from 'kontiki/internal/store-api'
 import { expect, test, vi } from 'vitest'
 import { numbers, open } from './queues.ts'
 
-test('a worker whose key follows those of 10,000 others sees a resume between its pages', async () => {
+test('a worker behind 10,000 others sees a resume between its pages', async () => {
   const { ada, queue } = open()
   await Promise.all(numbers(10_000).map((n) => ada.put(`_kontiki/queues/q/v1/workers/!${n}`, '')))
   await queue.pause()

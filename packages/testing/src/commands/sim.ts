@@ -101,6 +101,16 @@ export function simCommand(alpo: AlpoSimulation | null = null): Command {
     )
     .option('--minutes <minutes>', 'simulated time with faults for each seed', parseMinutes, 0.5)
     .option('--faults <list>', 'cause only these kinds of faults, or none', parseFaults)
+  addRunOptions(command).action(async (options: SimOptions) => {
+    checkOptions(options, alpo, command)
+    process.exitCode = (await simulate(options, alpo)) ? 0 : 1
+  })
+  return alpo === null ? command : addProtocolOptions(command)
+}
+
+/** Adds the options that select the kinds of run, the threads and the report. */
+function addRunOptions(command: Command): Command {
+  return command
     .option(
       '--members',
       'test only membership and admission (default: in addition, for every fifth seed)',
@@ -138,11 +148,6 @@ export function simCommand(alpo: AlpoSimulation | null = null): Command {
     )
     .option('--trace', 'print every event')
     .option('--json', 'print one JSON object')
-    .action(async (options: SimOptions, command: Command) => {
-      checkOptions(options, alpo, command)
-      process.exitCode = (await simulate(options, alpo)) ? 0 : 1
-    })
-  return alpo === null ? command : addProtocolOptions(command)
 }
 
 function addProtocolOptions(command: Command): Command {
