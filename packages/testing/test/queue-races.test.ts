@@ -1,4 +1,5 @@
 /** Calls and workers of a queue that meet at an unlucky moment. */
+import { StoreError } from 'kontiki'
 import { StoreConnection } from 'kontiki/internal/store-api'
 import { expect, test, vi } from 'vitest'
 import { all, hang, intercept, none, numbers, open, timeout, untilAborted } from './queues.ts'
@@ -199,3 +200,30 @@ test('a worker that stops during a recovery leaves it to the next one at once', 
   await ada.close()
   expect((await queue.get('a', { wait: 5 }))?.state).toBe('failed')
 })
+
+test.each(['claim', 'failed attempt'])(
+  'a refused %s is reported, and fails no job',
+  async (kind) => {
+    const { ada, queue } = open()
+    const { id } = await queue.add(1)
+    const refuse = () => Promise.reject(new StoreError('permissionDenied'))
+    // A worker sends a refused transaction once more, outside of its group.
+    const refuseTwice = () => {
+      intercept(0, () => {
+        intercept(0, refuse)
+        return refuse()
+      })
+    }
+    const [handle, onError] = [vi.fn(), vi.fn()]
+    if (kind === 'claim') refuseTwice()
+    else {
+      handle.mockImplementationOnce(() => {
+        refuseTwice()
+        throw new Error('down')
+      })
+    }
+    void ada.queue('q').work(handle, { onError })
+    expect(await queue.get(id, { wait: 60 })).toMatchObject({ state: 'done' })
+    expect(onError.mock.calls.map(([error]) => error.code)).toContain('permissionDenied')
+  },
+)

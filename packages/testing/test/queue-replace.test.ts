@@ -1,5 +1,5 @@
 /** `add` with `replace`: the last input runs, and never beside an earlier one. */
-import { KontikiError, type WorkSettings } from 'kontiki'
+import { jsonCodec, KontikiError, type WorkSettings } from 'kontiki'
 import { expect, test, vi } from 'vitest'
 import {
   contentsOf,
@@ -238,4 +238,20 @@ test.each(['throws', 'crashes'])('a replaced attempt that %s is not the last', a
   record([bob], settings)
   await cluster.run(8000)
   expect(settings.onError.mock.calls).toMatchObject([[{}, 'page', { isLast: false }]])
+})
+
+test('an attempt of a worker of 0.4.0 is cancelled, and the new input runs', async () => {
+  const { cluster, ada, eve, queue } = open()
+  const raw = eve.typed('_kontiki/queues/q/v1/', jsonCodec())
+  // The claims of that release have no mark.
+  const claim = 'old/1'
+  await raw.put('workers/old', '')
+  await raw.put('jobs/page', { lane: 3, time: 1, attempt: 0, input: 1 })
+  await raw.put('running/page', claim)
+  expect(await queue.add(2, page)).toEqual({ id: 'page', added: true })
+  expect(await queue.counts()).toEqual({ ...none, waiting: 1 })
+  expect((await raw.get('workers/old'))?.value).toBe(claim)
+  const events = record([ada])
+  await cluster.run(4000)
+  expect(events).toEqual(runsOf(2))
 })
