@@ -14,6 +14,7 @@ import {
 } from 'kontiki/internal/client'
 import { type Milliseconds, makeConfiguration, type ServerId } from 'kontiki/internal/raft'
 import { isDamage, ProgramOutdated } from 'kontiki/internal/state-machine'
+import { clusterRecordName } from 'kontiki/internal/storage'
 import { decodeDatagram } from 'kontiki/internal/wire'
 import { Checkers } from '../checkers/index.ts'
 import type { SimConnections } from '../network/connections.ts'
@@ -191,7 +192,9 @@ export class HostWorld extends CheckedSimulation {
   /** Fails the run, unless a fault during the life of the server's process explains its stop. */
   stopped(id: ServerId, error: Error): void {
     const server = this.server(id) as WorldServer
-    const cause = faultBehind(error, !server.isUp || this.faults.mayHaveLostData(id))
+    // A start lasts until the server has joined its cluster, and the first one needs space.
+    const isStarting = !server.isUp || !server.disk.files.has(clusterRecordName)
+    const cause = faultBehind(error, isStarting || this.faults.mayHaveLostData(id))
     checking('a server stops only after a fault')
     if (!this.faults.has(id, cause, server.startedAt)) {
       this.failure ??= failureOf(error, this.now, id)
