@@ -3,11 +3,28 @@
 import { defineMachine } from 'kontiki'
 import { expect, onTestFinished, test } from 'vitest'
 import { openCluster } from '../src/index.ts'
-import { defineShop, runBadDeploys } from '../src/programs/bad-deploys.ts'
+import { runBadDeploys } from '../src/programs/bad-deploys.ts'
 import { runRollbacks } from '../src/programs/rollbacks.ts'
 
+function define(migration?: () => number) {
+  const migrate = (state: { migrated: number }) => {
+    state.migrated = migration?.() ?? 0
+  }
+  const machine = defineMachine({
+    version: migration ? 2 : 1,
+    state: () => ({ migrated: 0 }),
+    migrate: migration ? { 2: migrate } : {},
+    commands: { step() {} },
+    queries: { migrated: (state) => state.migrated },
+  })
+  // By default, a failed migration fails a test cluster.
+  const create = machine.create.bind(machine)
+  machine.create = (host) => create(host && { stamp: () => host.stamp(), migrationFailed() {} })
+  return machine
+}
+
 test('a leader with a corrected migration waits for a follower with the wrong one', async () => {
-  const [old, broken, corrected] = [defineShop(), defineShop(() => true), defineShop(() => false)]
+  const [old, broken, corrected] = [define(), define(() => JSON.parse('')), define(() => 1)]
   const programs = new Map<string, typeof old>()
   const cluster = openCluster(3, { machine: old, machineOn: (id) => programs.get(id) ?? old })
   onTestFinished(() => cluster.close())
@@ -17,7 +34,7 @@ test('a leader with a corrected migration waits for a follower with the wrong on
     await cluster.commands.step()
     cluster.restart(id)
     await cluster.run(10_000)
-    return (await cluster.queries.counts())[1]
+    return cluster.queries.migrated()
   }
   await cluster.commands.step()
   const [last = '', ...others] = cluster.serverIds

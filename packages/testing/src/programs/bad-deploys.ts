@@ -20,7 +20,7 @@ interface ShopState {
 }
 
 /** Defines the shop. With `fails`, it is version 2, whose migration throws if `fails` is true. */
-export function defineShop(fails?: (state: ShopState) => boolean) {
+function defineShop(fails?: (state: ShopState) => boolean) {
   const migration = (state: ShopState): void => {
     state.migrations += 1
     if (fails?.(state)) throw new Error('an unexpected order')
