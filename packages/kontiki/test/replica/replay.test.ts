@@ -6,6 +6,7 @@ import {
   encodeRecords,
   recordedStatesMax,
 } from '../../src/replica/replay-records.ts'
+import { runnerOf } from '../../src/state-machine/index.ts'
 import { Cluster } from '../library/simulated.ts'
 
 interface Program {
@@ -110,20 +111,38 @@ test('two members agree while the third is down, and the third when it has caugh
   expect(await restart({ fee: 1 }, 'c')).toBe('REPLAY_CHANGED')
 })
 
-test('one voter takes no snapshot before the check either', async () => {
-  const { add, restart, total } = await start({}, 'a')
-  await add(300)
-  const slow = () => ({
-    ...account('a', { fee: 1 }),
-    *stepsBeforeApply() {
-      yield* Array(50)
-    },
-  })
-  const snapshots = { logEntriesMax: 10, acceptChangedReplay: false }
-  expect(await restart(Object.assign(slow, { snapshots }))).toBe('REPLAY_CHANGED')
-  expect(await restart({})).toBe('serves')
-  expect(await total()).toBe(3000)
-})
+/** Adds an on-disk state machine that receives no commands. */
+const withFiles: Cluster['adapt'] = (parts) => {
+  const files = { storedIndex: 0, resultBytes: 0, comparedIndex: 0, isSettled: true }
+  const calls = {
+    checkApplied() {},
+    endSnapshot() {},
+    mayBeWrongAt: () => false,
+    describeFiles: () => ({}),
+  }
+  const diskRunners = () => new Map([['files', { ...files, ...calls }]])
+  const machine = Object.assign(runnerOf(parts.plan.machine), { diskRunners })
+  return { ...parts, plan: { ...parts.plan, machine } }
+}
+
+test.each(['without', 'with'])(
+  'one voter %s files takes no snapshot before the check',
+  async (has) => {
+    const { cluster, add, restart, total } = await start({}, 'a')
+    await add(300)
+    if (has === 'with') cluster.adapt = withFiles
+    const slow = () => ({
+      ...account('a', { fee: 1 }),
+      *stepsBeforeApply() {
+        yield* Array(50)
+      },
+    })
+    const snapshots = { logEntriesMax: 10, acceptChangedReplay: false }
+    expect(await restart(Object.assign(slow, { snapshots }))).toBe('REPLAY_CHANGED')
+    expect(await restart({})).toBe('serves')
+    expect(await total()).toBe(3000)
+  },
+)
 
 test.each([0, 1])('a follower that replays %i commands takes snapshots again', async (count) => {
   const { cluster, add, restart } = await start()
