@@ -36,8 +36,8 @@ export class DiscoveryChecks extends WorldPart implements Workload {
     const meets = (): void =>
       void this.#foundClusterAt.set(server, this.#foundClusterAt.get(server) ?? world.now)
     const settle = (record: ClusterRecord): void => {
-      this.settles(server, record)
       data.settle(record)
+      this.settles(server, record)
       meets()
     }
     const noteCluster = (): void => {
@@ -80,7 +80,7 @@ export class DiscoveryChecks extends WorldPart implements Workload {
     return silentMs < limitMs || now - faults.healthySince(id, leader.id) > reconnectMs
   }
 
-  /** Checks for a second cluster. Called before an instance stores its cluster id. */
+  /** Checks for a second cluster. Called when an instance has stored its cluster id. */
   settles(server: WorldServer, { clusterId, founders }: ClusterRecord): void {
     const { world } = this
     if (this.#firstCluster === null) {
