@@ -194,7 +194,7 @@ export class HostWorld extends CheckedSimulation {
     const server = this.server(id) as WorldServer
     // A start lasts until the server has joined its cluster, and the first one needs space.
     const isStarting = !server.isUp || !server.disk.files.has(clusterRecordName)
-    const cause = faultBehind(error, isStarting || this.faults.mayHaveLostData(id))
+    const cause = faultBehind(error, isStarting, this.faults.mayHaveLostData(id))
     checking('a server stops only after a fault')
     if (!this.faults.has(id, cause, server.startedAt)) {
       this.failure ??= failureOf(error, this.now, id)
@@ -287,11 +287,12 @@ export class HostWorld extends CheckedSimulation {
 }
 
 /** Returns the only kind of fault that may stop a server with this error. */
-function faultBehind(error: Error, mayOpenLog: boolean): string {
+function faultBehind(error: Error, isStarting: boolean, isDamaged: boolean): string {
   if (error.name === 'SecondClusterError') return 'falseClaims'
   if ([error, error.cause].some((one) => one instanceof ProgramOutdated)) return 'oldProgram'
   if (error.message.includes('EIO')) return 'failingDisks'
-  if (error.message.includes('ENOSPC') && mayOpenLog) return 'fullDisks'
-  // A process repairs its state machine only once.
-  return isDamage(error) ? 'machineRepair' : 'none'
+  if (error.message.includes('ENOSPC') && (isStarting || isDamaged)) return 'fullDisks'
+  // A process repairs its state machine only once. Damage can also show as a different state.
+  const hasDiverged = isDamaged && error.name === 'DivergenceError'
+  return isDamage(error) || hasDiverged ? 'machineRepair' : 'none'
 }
