@@ -69,6 +69,17 @@ test('a close at once after a command covers that command', async () => {
   expect(await restart({ isExact: true, note })).toBe('REPLAY_CHANGED')
 })
 
+test('a closing follower waits until its slow disk has the last command', async () => {
+  const { cluster, add, restart } = await start({ isExact: true })
+  const id = (await cluster.leader()).id === 'a' ? 'b' : 'a'
+  await add(2)
+  cluster.diskOf(id).isHung = true
+  await add(1)
+  cluster.later(100, () => cluster.diskOf(id).unhang())
+  const note = (_: string, total: number) => (total === 30 ? 'changed' : null)
+  expect(await restart({ isExact: true, note }, id)).toBe('REPLAY_CHANGED')
+})
+
 test.each(['idle', 'under load'])('members that are killed %s keep their past', async (when) => {
   const { cluster, add, open, restart, total } = await start()
   if (when === 'idle') await add(3).then(() => cluster.sleep(1100))
