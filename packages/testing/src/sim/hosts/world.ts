@@ -14,7 +14,7 @@ import {
 } from 'kontiki/internal/client'
 import { type Milliseconds, makeConfiguration, type ServerId } from 'kontiki/internal/raft'
 import { isDamage, ProgramOutdated } from 'kontiki/internal/state-machine'
-import { clusterRecordName } from 'kontiki/internal/storage'
+import { clusterRecordName, divergedName } from 'kontiki/internal/storage'
 import { decodeDatagram } from 'kontiki/internal/wire'
 import { Checkers } from '../checkers/index.ts'
 import type { SimConnections } from '../network/connections.ts'
@@ -196,13 +196,17 @@ export class HostWorld extends CheckedSimulation {
     const isStarting = !server.isUp || !server.disk.files.has(clusterRecordName)
     const cause = faultBehind(error, isStarting, this.faults.mayHaveLostData(id))
     checking('a server stops only after a fault')
-    if (!this.faults.has(id, cause, server.startedAt)) {
+    // The directory remembers a divergence for a day, also across restarts.
+    const hasDivergedTwice = error.name === 'DivergenceError' && server.disk.files.has(divergedName)
+    if (!this.faults.has(id, cause, hasDivergedTwice ? 0 : server.startedAt)) {
       this.failure ??= failureOf(error, this.now, id)
       return
     }
     this.tell(`${id} stops: ${error.message}`)
     this.later(0, () => {
       server.crash('kill')
+      // The server starts again as if that day had passed.
+      if (hasDivergedTwice) server.disk.files.delete(divergedName)
       this.nemesis.startLater(server)
     })
   }
