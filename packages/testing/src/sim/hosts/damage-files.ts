@@ -83,9 +83,13 @@ function frameMarkAt(segment: SectorFile, at: number): 'frame' | 'continued' | n
   return head === 'KTKM\x03' ? 'continued' : null
 }
 
-/** Reads a directory without changing it. */
+/** Reads a directory without changing it, even while a fault keeps its server from reading it. */
 export function inspectDisk(disk: SimDisk): Inspection {
-  return inspectDirectory(new DiskSession(disk, () => {}), crc32)
+  const { isUnreadable } = disk
+  disk.isUnreadable = false
+  const inspection = inspectDirectory(new DiskSession(disk, () => {}), crc32)
+  disk.isUnreadable = isUnreadable
+  return inspection
 }
 
 /** Describes what a server still has to repair; null if nothing. */
