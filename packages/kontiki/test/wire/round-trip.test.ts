@@ -168,8 +168,8 @@ describe('sizes', () => {
     fc.assert(
       fc.property(anyAppendEntriesRequest, (request) => {
         const entriesBytes = request.entries.reduce((sum, one) => sum + sizeOfEntry(one), 0)
-        // No offer is sent in a datagram.
-        fc.pre(request.offer === undefined)
+        // No offer is sent in a datagram. A heartbeat can have more fields, but fills no datagram.
+        fc.pre(request.offer === undefined && request.entries.length > 0)
         expect(encodeMessage(request).length).toBeLessThanOrEqual(overhead + entriesBytes)
       }),
     )
