@@ -214,7 +214,10 @@ async function judge(mutant, folder) {
     console.log(`the copy is kept in ${folder}: ${found.detail}`)
     if (found.seed !== undefined) tell(folder, found.seed, wishesOf(mutant.overrides))
   }
-  const caught = found !== null && !brokenPlant.test(found.detail)
+  const control = { overrides: wishesOf(mutant.overrides), seeds: [found?.seed] }
+  const failsAnyway = found?.seed !== undefined && (await runOn(root, 'hunt.mjs', control)).found
+  if (failsAnyway) console.error(`mutants: seed ${found.seed} also fails without ${mutant.name}`)
+  const caught = found !== null && !failsAnyway && !brokenPlant.test(found.detail)
   return { mutant, found, seconds, caught }
 }
 
