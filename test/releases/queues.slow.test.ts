@@ -115,9 +115,9 @@ test('an upgraded cluster that has never used a ttl runs jobs while a member is 
   const accepted = commands.mock.calls.filter(
     (_, at) => commands.mock.settledResults[at]?.type === 'fulfilled',
   )
-  // A worker's transaction has one condition, and two operations for each job.
+  // A worker's group of claims has two conditions, and two operations for each job.
   const groups = accepted.flatMap(([one]) =>
-    one.kind === 'transaction' && one.conditions.length === 1 && one.success.length > 4
+    one.kind === 'transaction' && one.conditions.length === 2 && one.success.length > 4
       ? [one]
       : [],
   )
