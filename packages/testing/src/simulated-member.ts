@@ -25,7 +25,7 @@ export class EmbeddedServer extends SimulatedProgram implements ByteServer, Serv
   readonly host: Host
   readonly member: Host['member']
   /** Unused: only a real TCP port has connection slots. */
-  readonly places = null as never
+  readonly slots = null as never
   readonly #time: Pick<SimulatedTime, 'interrupt'> | null
   readonly #events = new EventEmitter().setMaxListeners(0)
 

@@ -202,7 +202,7 @@ export class LocalConnection<Server extends MemberServer = ByteServer> extends S
         pastTerm = entry.term
         if (term !== entry.term || votedFor === null) return
         this.answered(this.revision)
-        this.beginnings.limit(this.revision + 1)
+        this.watchStarts.limit(this.revision + 1)
       }
     }
     server.on('commit', applied)

@@ -89,7 +89,7 @@ export class TcpListener {
   readonly #shared: SharedByConnections
   readonly #sharedByServers: SharedByConnections
   readonly #slots: Readonly<Record<IncomingConnection['role'], SlotPool<SlotHolder>>>
-  readonly sharedPlaces: SharedSlots = this.#shareSlots()
+  readonly sharedSlots: SharedSlots = this.#shareSlots()
   /**
    * A warning if the limit of open files allows fewer clients than configured; otherwise null.
    * Clients get at most half of the files. The rest is for the log, servers and the application.
@@ -113,7 +113,7 @@ export class TcpListener {
     const clientsMax = Math.min(this.#options.clientsMax, Math.floor(filesMax / 2))
     const undecidedMax = Math.min(this.#options.undecidedMax, Math.floor(filesMax / 4))
     const { clientsPerAddressMax } = this.#options
-    const shareOf = (places: number): number => Math.ceil(places * slotSharePerAddress)
+    const shareOf = (slots: number): number => Math.ceil(slots * slotSharePerAddress)
     this.#slots = {
       undecided: new SlotPool(undecidedMax, shareOf(undecidedMax)),
       client: new SlotPool(clientsMax, clientsPerAddressMax ?? shareOf(clientsMax)),
@@ -121,8 +121,8 @@ export class TcpListener {
     }
     const { tls } = this.#options
     const handshakesMax = Math.ceil(undecidedMax / 4)
-    const places = new SlotPool<Handshake>(handshakesMax, shareOf(handshakesMax))
-    this.#handshakes = tls && new Handshakes(tls, places, (socket) => this.#accept(socket))
+    const slots = new SlotPool<Handshake>(handshakesMax, shareOf(handshakesMax))
+    this.#handshakes = tls && new Handshakes(tls, slots, (socket) => this.#accept(socket))
     this.lowLimit =
       knownMax !== null && clientsMax < this.#options.clientsMax
         ? lowLimitText(filesMax, clientsMax, this.#options.clientsMax)
@@ -406,11 +406,11 @@ class Handshakes {
   readonly #slots: SlotPool<Handshake>
   readonly #byEndpoints = new Map<string, Handshake>()
 
-  constructor(tls: Credentials, places: SlotPool<Handshake>, secured: (socket: Socket) => void) {
-    this.#slots = places
+  constructor(tls: Credentials, slots: SlotPool<Handshake>, secured: (socket: Socket) => void) {
+    this.#slots = slots
     this.#acceptor = new TlsAcceptor(tls, (socket) => {
       const handshake = this.#byEndpoints.get(endpointsOf(socket))
-      if (handshake !== undefined) places.delete(handshake)
+      if (handshake !== undefined) slots.delete(handshake)
       secured(socket)
     })
   }

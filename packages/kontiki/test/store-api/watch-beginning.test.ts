@@ -63,9 +63,9 @@ test.each<[string, (store: Store, lease: Lease) => Promise<unknown>]>([
 })
 
 /** Begins a watch. The result answers its query, and resolves with its beginning. */
-function begin(beginnings: WatchStartRevisions): (revision: number) => Promise<number> {
+function begin(watchStarts: WatchStartRevisions): (revision: number) => Promise<number> {
   let answer = (_: never): void => {}
-  const beginning = beginnings.add(
+  const beginning = watchStarts.add(
     () => 0,
     () => new Promise((resolve) => (answer = resolve)),
   )
@@ -80,12 +80,12 @@ test('a watch begins at the lowest limit between its query and the answer', asyn
     size: 'medium',
   })
   const check = fc.asyncProperty(steps, async (all) => {
-    const beginnings = new WatchStartRevisions()
+    const watchStarts = new WatchStartRevisions()
     const waiting: { lowest: number; readonly answer: ReturnType<typeof begin> }[] = []
     for (const [step, number] of all) {
-      if (step === 'watch') waiting.push({ lowest: 40, answer: begin(beginnings) })
+      if (step === 'watch') waiting.push({ lowest: 40, answer: begin(watchStarts) })
       else if (step === 'limit') {
-        beginnings.limit(Promise.resolve(number))
+        watchStarts.limit(Promise.resolve(number))
         for (const one of waiting) one.lowest = Math.min(one.lowest, number)
       } else {
         const [one] = waiting.splice(number % waiting.length, 1)
@@ -97,13 +97,13 @@ test('a watch begins at the lowest limit between its query and the answer', asyn
 })
 
 test('all waiting watches together read each limit once', async () => {
-  const beginnings = new WatchStartRevisions()
+  const watchStarts = new WatchStartRevisions()
   let reads = 0
   // biome-ignore lint/suspicious/noThenProperty: the object counts how often it is awaited.
   const limit = { then: (resolve: (revision: number) => void) => resolve(++reads) }
   const answers = Array.from({ length: 300 }, () => {
-    const answer = begin(beginnings)
-    beginnings.limit(limit as Promise<number>)
+    const answer = begin(watchStarts)
+    watchStarts.limit(limit as Promise<number>)
     return answer
   })
   await Promise.all(answers.map((answer) => answer(1000)))

@@ -46,9 +46,9 @@ async function greeted({ port, ends }: Served, count: number): Promise<Raw[]> {
 }
 
 /** Opens a port whose connections use the places of the listener. */
-async function otherPort({ listener: { sharedPlaces } }: Served): Promise<number> {
+async function otherPort({ listener: { sharedSlots } }: Served): Promise<number> {
   const other = createServer((socket) => {
-    sharedPlaces.add(socket.on('error', () => {}).once('data', () => sharedPlaces.admit(socket)))
+    sharedSlots.add(socket.on('error', () => {}).once('data', () => sharedSlots.admit(socket)))
   })
   await once(other.listen(0, host), 'listening')
   atEnd(() => void other.close())

@@ -139,7 +139,7 @@ export async function serveEtcd(member: RunningStore, settings: EtcdSettings): P
   const ready = new Promise<void>((resolve) => {
     admitClients = resolve
   })
-  const places = member.connectionPlaces
+  const places = member.connectionSlots
   const common = { counts, places, limits: { callsMax: defaultCallsMax, ...limits }, onError }
   const forClients = {
     ...common,

@@ -124,8 +124,8 @@ export abstract class StoreConnection {
     sharingMin: () => this.sharingMin,
     startDeadline: (settings) => Deadline.start(settings, this.runtime, this.timeoutMs),
   })
-  protected readonly beginnings: WatchStartRevisions = new WatchStartRevisions()
-  readonly leases: Leases = new Leases(this, this.beginnings)
+  protected readonly watchStarts: WatchStartRevisions = new WatchStartRevisions()
+  readonly leases: Leases = new Leases(this, this.watchStarts)
   readonly ownDeletions: OwnDeletions = new OwnDeletions()
   readonly #stepQueue = new StepQueue((step) => this.soon(step))
   #seenRevision = 0
@@ -161,7 +161,7 @@ export abstract class StoreConnection {
   nextRevision(signal?: AbortSignal): number | Promise<number> {
     const { history, seenRevision } = this
     const least = (): number => (history.aborted ? 1 : seenRevision + 1)
-    return this.beginnings.add(least, () => {
+    return this.watchStarts.add(least, () => {
       return this.until(signal, (ended) => {
         return this.askQuietly({ kind: 'stats' }, { timeoutMs: Infinity, signal: ended })
       })
@@ -293,11 +293,11 @@ export abstract class StoreConnection {
       this.ownDeletions.note(command, result)
       return result.kind === 'large' ? this.largeResult(result.index).then(ofLarge) : result
     })
-    return this.beginnings.follow(answered)
+    return this.watchStarts.follow(answered)
   }
 
   ask(query: StoreQuery, settings?: QuerySettings): Promise<StoreResult> {
-    return this.beginnings.follow(this.askQuietly(query, settings))
+    return this.watchStarts.follow(this.askQuietly(query, settings))
   }
 
   /** Like `ask`, for a query that the program has not made. Telemetry does not report it. */
@@ -378,7 +378,7 @@ export abstract class StoreConnection {
     const answered = new Promise<{ revision: number }>((resolve, reject) => {
       this.beginPut(put, settings, { resolve: (revision) => resolve({ revision }), reject })
     })
-    return this.beginnings.follow(answered)
+    return this.watchStarts.follow(answered)
   }
 
   /** Like `put`, but reports the outcome to `caller` instead of creating a promise. */

@@ -39,7 +39,7 @@ export class Leases {
   /** Receives each time until which a holder relies on its lease. Simulations check it. */
   onExtended: ((id: bigint, validUntil: number) => void) | undefined
   readonly #connection: StoreConnection
-  readonly #watchBeginnings: WatchStartRevisions
+  readonly #watchStarts: WatchStartRevisions
   /** The leases that may still exist, each with a promise for the end of its lock's action. */
   readonly #leases = new BusyMap<Lease, Promise<unknown> | null>()
   /** The leases with a pending grant or renewal, for which a lock has already sent its keys. */
@@ -51,9 +51,9 @@ export class Leases {
     after: (ms, action) => this.#connection.runtime.after(ms, action),
   }
 
-  constructor(connection: StoreConnection, beginnings: WatchStartRevisions) {
+  constructor(connection: StoreConnection, watchStarts: WatchStartRevisions) {
     this.#connection = connection
-    this.#watchBeginnings = beginnings
+    this.#watchStarts = watchStarts
   }
 
   /** Whether `close` has nothing to revoke. */
@@ -171,7 +171,7 @@ export class Leases {
   async #revoke({ id: leaseId }: Grant): Promise<void> {
     // A starting watch must report the keys that this deletes. A revocation's result does not show
     // whether it deleted any, so first read the current revision, as a bound for the watch's start.
-    if (this.#watchBeginnings.isWaiting) await this.#connection.ask({ kind: 'stats' })
+    if (this.#watchStarts.isWaiting) await this.#connection.ask({ kind: 'stats' })
     await this.#connection.propose({ kind: 'revokeLease', leaseId, term: null })
   }
 
