@@ -31,7 +31,7 @@ export interface FormerWorld extends HostWorld, Pick<HostWorld['options'], 'raft
 }
 
 export interface MembersWorld extends FormerWorld {
-  readonly operator: Operator
+  readonly operator: Operator & { excuses(server: WorldServer, error: Error): boolean }
   readonly isFounded: boolean
   addressesFor(server: WorldServer): ReadonlyMap<ServerId, string>
   restart(server: WorldServer): void
@@ -79,8 +79,10 @@ export function asFormerWorld(world: HostWorld): FormerWorld {
 
 export function asMembersWorld(world: HostWorld): MembersWorld {
   const operator = world.workload(Operator) as Operator
+  const excuses = (_: WorldServer, error: Error): boolean =>
+    world.clusterId === '' && error.name === 'SecondClusterError'
   return Object.assign(asFormerWorld(world), {
-    operator,
+    operator: Object.assign(operator, { excuses }),
     isFounded: world.clusterId !== '',
     addressesFor: (server: WorldServer) => operator.addressesFor(server),
     restart: (server: WorldServer) => world.nemesis.crash(server, 'kill', 'kills'),

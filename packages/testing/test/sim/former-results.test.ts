@@ -15,4 +15,12 @@ test('the servers of a run still say which faults they have', () => {
   expect(members?.servers[0]).toMatchObject({ ...kinds, cuts: 0 })
   members?.servers[0]?.disturb(1000)
   expect(members?.faults.healthySince('s1')).toBe(Infinity)
+  expect(members?.operator.excuses(members.servers[0] as never, new Error('any'))).toBe(false)
+})
+
+test('the oracle of a run still reports a command that no client sent', () => {
+  const { world, failure } = runSeed(1, { servers: 1, foreign: 0, safetyMs: 1, faults: [] })
+  expect(failure).toBeNull()
+  world.clients.oracle.execute('s1', 1e6, { index: 9, term: 1 } as never, new Uint8Array())
+  expect(JSON.stringify(world.failure)).toContain('s1 executes write 1000000')
 })
