@@ -42,7 +42,13 @@ import { complain, systemReason } from '../cli/errors.ts'
 import { interruption } from '../cli/signals.ts'
 import { bcryptCosts, EtcdSnapshot, isBcrypt, isBolt, nameOf } from '../etcd/index.ts'
 import { bumpRevisionOption } from './bump-revision.ts'
-import { createDirectory, emptyLogBytes, saveSnapshot, spareBytes } from './new-directory.ts'
+import {
+  createDirectory,
+  emptyLogBytes,
+  saveSnapshot,
+  securityReminder,
+  spareBytes,
+} from './new-directory.ts'
 
 export function backupCommand(): Command {
   return withClusterOptions(new Command('backup'))
@@ -185,6 +191,7 @@ async function restore(name: string, given: RestoreFlags): Promise<void> {
       ...(given.id === undefined
         ? ['With the setting id or a list of servers, restore with --id instead.']
         : withList),
+      securityReminder,
     ]
     process.stdout.write(`${lines.join('\n')}\n`)
   } finally {

@@ -181,3 +181,7 @@ export function folderBytes(folder: string): number {
   const sizes = names.map((name) => statSync(join(folder, name), { throwIfNoEntry: false })?.size)
   return sizes.reduce((sum: number, size = 0) => sum + size, 0)
 }
+
+/** Ends the instructions for a new directory. A start without that setting admits everybody. */
+export const securityReminder =
+  'If the old cluster had TLS or a secret, pass that setting too: the directory does not keep it.'

@@ -42,7 +42,13 @@ import { tableLines } from '../cli/output.ts'
 import { bumpRevisionOption } from './bump-revision.ts'
 import { inspect, isBeingRebuilt } from './inspect.ts'
 import { describeRange, type MergedLog } from './merged-log.ts'
-import { createDirectory, folderBytes, save, saveSnapshot } from './new-directory.ts'
+import {
+  createDirectory,
+  folderBytes,
+  save,
+  saveSnapshot,
+  securityReminder,
+} from './new-directory.ts'
 import { checkFiles } from './recovery-files.ts'
 import {
   type Directory,
@@ -187,6 +193,7 @@ async function executePlan(plan: RecoveryPlan, id: string, given: RecoverFlags):
     `  kontiki serve --id ${id} --servers ${id}=${address} --data-dir ${into}`,
     '  kontiki serve --id <name> --join ... (on an empty directory), kontiki member add ...',
     'or start your program with that directory first, then its other instances with empty ones',
+    securityReminder,
   ]
 }
 

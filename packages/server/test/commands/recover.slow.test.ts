@@ -137,6 +137,7 @@ describe('with its confirmation', () => {
     expect(status).toBe(0)
     const made = look('new')
     expect(stdout).toContain(`new is server b of the new cluster ${made.cluster.value?.clusterId}.`)
+    expect(stdout).toContain('had TLS or a secret, pass that setting too')
     expect(made.identity.value?.serverId).toBe('b')
     expect(made.identity.value?.logId).not.toBe(look('b').identity.value?.logId)
     expect(made.snapshot.value).toEqual(look('b').snapshot.value)
