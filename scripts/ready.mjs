@@ -64,7 +64,7 @@ function newest(path) {
 }
 
 const { workspaces } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'))
-const parts = ['src', 'proto', 'package.json', 'tsconfig.json', 'tsconfig.pure.json']
+const parts = ['src', 'proto', 'vite', 'package.json', 'tsconfig.json', 'tsconfig.pure.json']
 const sources = [
   ...workspaces.flatMap((workspace) => parts.map((part) => `${workspace}/${part}`)),
   ...['package.json', 'tsconfig.json', 'tsconfig.base.json', 'scripts/build.mjs', installed],
