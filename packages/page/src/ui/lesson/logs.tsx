@@ -165,7 +165,7 @@ function Cell({ entry, isCompacted, marks }: CellProps): JSX.Element {
     ? 'committed'
     : marks.includes('volatile')
       ? 'not on disk yet'
-      : 'on disk, not committed'
+      : 'on disk'
   return (
     <td
       class={`entry ${marks}`}
