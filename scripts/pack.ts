@@ -1,35 +1,56 @@
 /**
- * Packs a copy of `kontiki` without the parts that only a clone needs. Arguments go to `npm pack`.
+ * Packs a copy of `kontiki` without the parts that only a clone needs, and the packages that keep
+ * its former names. Arguments go to `npm pack`.
+ *
  * The clone's manifest cannot be shipped: an installation from a git URL needs `prepare`, `private`
  * and `workspaces`, but npm warns about the first, and does not publish with the second.
  */
-import { execFileSync } from 'node:child_process'
+import { execFileSync, spawnSync } from 'node:child_process'
 import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, posix } from 'node:path'
 
 const forContributors = /^(ARCHITECTURE|CONTRIBUTING|bench|scripts|docs\/(decisions|internals))\b/
 /** The pages among those that users need too, or that help texts and errors name. */
-const forUsers =
-  /\/(0060|linearizability|performance|platforms|scenarios|simulation|snapshots|storage|torture)\b/
-const isOmitted = (path: string): boolean => forContributors.test(path) && !forUsers.test(path)
+const forUsers = [
+  ...['0060', 'dissertation-map', 'linearizability', 'performance', 'platforms', 'scenarios'],
+  ...['sessions', 'simulation', 'snapshots', 'storage', 'torture', 'wire'],
+]
+const isOmitted = (path: string): boolean =>
+  forContributors.test(path) && !forUsers.some((page) => path.includes(`/${page}`))
+
+const tracked = new Set(spawnSync('git', ['ls-files', '-z']).stdout?.toString().split('\0'))
+const built = /^(bin|course|packages\/\w+)\/dist\//
+
+/** npm would also ship the data and keys of an example that has run. Only git can tell those. */
+const isStray = (path: string): boolean =>
+  tracked.has('package.json') && !tracked.has(path) && !built.test(path)
 
 function pack(...args: string[]): string {
-  const words = [`${process.env.npm_execpath}`, 'pack', '--quiet', ...args]
-  return execFileSync(process.execPath, words, { encoding: 'utf8', maxBuffer: Infinity })
+  // Windows starts `npm` only through a shell. Under pnpm or Yarn, the variable names those.
+  const { npm_execpath: script = '' } = process.env
+  const [program, ...first] = script.endsWith('npm-cli.js') ? [process.execPath, script] : ['npm']
+  const words = [...first, 'pack', '--quiet', ...args]
+  return execFileSync(`${program}`, words, { encoding: 'utf8', maxBuffer: Infinity })
 }
 
 function withoutDeadLinks(page: string): string {
-  return readFileSync(page, 'utf8').replace(/\[([^[\]]+)\]\(([^)#]+)[^)]*\)/g, (link, text, to) => {
-    const path = posix.join(page, '..', to)
-    return isOmitted(path) ? `${text} (\`${path}\` in the repository)` : link
-  })
+  return readFileSync(page, 'utf8').replace(
+    /\[([^[\]]+)\]\(([^)#:]+)[^):]*\)/g,
+    (link, text, to) => {
+      const path = posix.join(page, '..', to)
+      const place = `\`${path}\` in the repository`
+      return !isOmitted(path) ? link : text === path ? place : `${text} (${place})`
+    },
+  )
 }
 
-const copy = mkdtempSync(join(tmpdir(), 'kontiki-pack-'))
-process.on('exit', () => rmSync(copy, { recursive: true }))
+const folder = mkdtempSync(join(tmpdir(), 'kontiki-pack-'))
+process.on('exit', () => rmSync(folder, { recursive: true }))
+const copy = join(folder, 'kontiki')
 const listed = Object.values<{ files: { path: string }[] }>(JSON.parse(pack('--dry-run', '--json')))
-for (const { path } of listed.flatMap(({ files }) => files).filter((one) => !isOmitted(one.path))) {
+for (const { path } of listed.flatMap(({ files }) => files)) {
+  if (isOmitted(path) || isStray(path)) continue
   cpSync(path, join(copy, path))
   if (path.endsWith('.md')) writeFileSync(join(copy, path), withoutDeadLinks(path))
 }
@@ -37,4 +58,13 @@ const forClones = ['private', 'workspaces', 'scripts', 'devDependencies', 'konti
 const shipped = (key: string, value: unknown) => (forClones.includes(key) ? undefined : value)
 const manifest = JSON.parse(readFileSync('package.json', 'utf8'), shipped)
 writeFileSync(join(copy, 'package.json'), `${JSON.stringify(manifest, null, 2)}\n`)
-process.stdout.write(pack(copy, ...process.argv.slice(2)))
+
+// The script `prepack` of the server's alias takes these files from its parent folder.
+cpSync('packages/server/proto', join(folder, 'proto'), { recursive: true })
+const aliases = ['server', 'sqlite', 'testing'].map((name) => {
+  const alias = join(folder, name)
+  cpSync(`packages/${name}/alias`, alias, { recursive: true })
+  cpSync('LICENSE', join(alias, 'LICENSE'))
+  return alias
+})
+process.stdout.write(pack(copy, ...aliases, ...process.argv.slice(2)))

@@ -153,6 +153,8 @@ describe.each(published)('the tarball of %s', (name) => {
     expect(absent).toEqual([])
   })
 
+  test('has the licence', () => expect(textOf(name, 'LICENSE')).toBe(readText('LICENSE')))
+
   test('passes publint', () => expectNoFindings('publint', '--strict', tarballOf(name)))
 })
 
@@ -176,6 +178,7 @@ test('the notices have the licences of the packages in the page and its worker',
   for (const name of ['preact', '@preact/signals', '@preact/signals-core', 'protobufjs', 'long']) {
     expect(notices).toContain(`## ${name}\n\n${readText(`node_modules/${name}/LICENSE`)}`)
   }
+  expect(notices).toMatch(/^## rolldown\n\nMIT.*^## vite\n.*Vite contributors/ms)
 })
 
 test('the bundled programs import their dependencies, and so need no notices', () => {
@@ -185,6 +188,11 @@ test('the bundled programs import their dependencies, and so need no notices', (
   })
   const { dependencies = {} } = manifest('kontiki')
   expect(Object.keys(dependencies).filter((name) => !imported.includes(name))).toEqual([])
+})
+
+test('the scenarios that experiments and lessons name are installed', () => {
+  const installed = readdirSync(join(modules, 'kontiki/test/scenarios'))
+  expect(installed).toEqual(readdirSync(join(root, 'test/scenarios')))
 })
 
 test('the manual has each page that a message names, and lacks those for contributors', () => {
@@ -209,6 +217,7 @@ test('every relative link and picture of the installed documents leads to a file
       .map((link) => `${page}: ${link}`)
   })
   expect(dead).toEqual([])
+  expect(textOf('kontiki', 'docs/internals/torture.md')).toContain('[Maelstrom](https://')
 })
 
 /** Runs a module in the project, and returns its output. */
