@@ -19,6 +19,18 @@ test('the packages, the changelog and the servers have the same version', () => 
   expect(read('CHANGELOG.md')).toContain(`\n## ${releaseVersion}`)
 })
 
+test('the manual names the packed file of this version', () => {
+  const pages = [
+    'README.md',
+    'docs/tutorial.md',
+    'docs/guide/serve.md',
+    'examples/service/README.md',
+  ]
+  for (const page of pages) {
+    expect([...new Set(read(page).match(/[^\s-]+(?=\.tgz)/g))], page).toEqual([releaseVersion])
+  }
+})
+
 test.each(libraryVersions)('the version is above that of the recorded release %s', (version) => {
   expect(releaseVersion.localeCompare(version, 'en', { numeric: true })).toBeGreaterThan(0)
   expect(read('CHANGELOG.md')).toContain(`\n## ${version}\n`)
