@@ -78,9 +78,9 @@ function at(time: string): string {
   return `.head text:text-is("${time} s")`
 }
 
-test('all files together have less than 200 kB when compressed', async ({ annotate }) => {
+test('all that a browser loads has less than 200 kB when compressed', async ({ annotate }) => {
   const bytes = readdirSync(output, { recursive: true, withFileTypes: true })
-    .filter((entry) => entry.isFile())
+    .filter((entry) => entry.isFile() && entry.name !== 'NOTICES.txt')
     .map(({ parentPath, name }) => gzipSync(readFileSync(join(parentPath, name))).length)
     .reduce((sum, length) => sum + length)
   await annotate(`${Math.round(bytes / 1000)} kB compressed`)
