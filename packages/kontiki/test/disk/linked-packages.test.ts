@@ -6,12 +6,13 @@ import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { lockDirectory } from '../../src/disk/index.ts'
 
-test('after a lock is released, a linked module resolves to its real path', async () => {
+test('after a lock is released, a linked module resolves to its real path', async ({ skip }) => {
+  skip(process.platform === 'win32', 'the lock is no socket file there, and Wine has no links')
   const folder = realpathSync(mkdtempSync(join(tmpdir(), 'kontiki-linked-')))
   onTestFinished(() => rmSync(folder, { recursive: true }))
   for (const name of ['real', 'data']) mkdirSync(join(folder, name))
   writeFileSync(join(folder, 'real/module.js'), '')
-  symlinkSync(join(folder, 'real'), join(folder, 'link'), 'junction')
+  symlinkSync(join(folder, 'real'), join(folder, 'link'))
   const { resolve } = createRequire(join(folder, 'main.js'))
   const real = resolve('./real/module.js')
   const lock = await lockDirectory(join(folder, 'data'))

@@ -121,9 +121,12 @@ describe('a client that reads slowly', () => {
     const end = served.ends[0] as End
     raw.socket.pause()
     const isTaken = (): boolean => end.connection?.send(Buffer.alloc(100_000)) ?? false
-    while (isTaken()) await turn()
+    // The buffer is filled within one turn, in which the connection cannot time out.
+    while (isTaken());
     expect(served.listener.status.bufferBytes).toBeGreaterThan(3 * mebi)
     expect(served.listener.status.bufferBytes).toBeLessThanOrEqual(4 * mebi)
+    // The system's buffers take some megabytes.
+    await until('the connection to be closed', () => !isTaken() && end.isClosed)
     expect(await closing(end)).toBe('STALLED')
     expect(served.listener.status.bufferBytes).toBe(0)
     expect(served.listener.counters.framesNotTaken).toBeGreaterThan(0)
