@@ -7,7 +7,12 @@ import { BaseSequencer, type TestSpecification } from 'vitest/node'
  */
 const first = [
   'store-api/memory.slow',
+  'degraded/thread.slow',
   'documents/installation.slow',
+  'degraded/real.slow',
+  'degraded/simulated.slow',
+  'scripts/sqlite.slow',
+  'documents/test-runners.slow',
   'commands/torture.slow',
   'etcd-program/procedures.slow',
   'releases/migration.slow',
