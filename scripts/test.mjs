@@ -28,6 +28,10 @@ class Reporter extends DefaultReporter {
   /** Shows progress only on a terminal. Elsewhere only a failed slow file is shown at once. */
   printTestModule(module) {
     if (isTerminal || (slow && !module.ok())) super.printTestModule(module)
+    // An interrupted run never reaches its report.
+    for (const test of slow ? module.children.allTests('failed') : []) {
+      this.log(`${test.name}: ${test.result().errors[0]?.stack}`)
+    }
   }
 
   onTestRunEnd(modules, unhandledErrors, reason) {
