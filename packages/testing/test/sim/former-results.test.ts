@@ -21,6 +21,6 @@ test('the servers of a run still say which faults they have', () => {
 test('the oracle of a run still reports a command that no client sent', () => {
   const { world, failure } = runSeed(1, { servers: 1, foreign: 0, safetyMs: 1, faults: [] })
   expect(failure).toBeNull()
-  world.clients.oracle.execute('s1', 1e6, { index: 9, term: 1 } as never, new Uint8Array())
+  world.clients?.oracle.execute('s1', 1e6, { index: 9, term: 1 } as never, new Uint8Array())
   expect(JSON.stringify(world.failure)).toContain('s1 executes write 1000000')
 })
