@@ -293,7 +293,7 @@ export class Administration {
       fail([caller], this.#refusals.of('diskFull'))
     } else {
       const { refusal, servers } = answer
-      const isTransient = refusal === 'notReady' || refusal === 'changeUnderWay'
+      const isTransient = ['notReady', 'changeUnderWay', 'notCaughtUp'].includes(refusal)
       refuse(caller, refusal, changeRefusalText(refusal, servers), isTransient)
     }
     return true

@@ -124,6 +124,22 @@ describe('a change', () => {
     expect(more).toMatchObject({ kind: 'refused', code: 'changeUnderWay', isTransient: true })
   })
 
+  test('can be repeated if the learner has fallen behind since the members were read', () => {
+    const world = new ReplicaWorld()
+    const [leader, other, learner] = elected(world)
+    world.run(100)
+    ask(world, leader, change(membersOf(world, leader), [leader.id, other.id], [learner.id]))
+    world.run(100)
+    const promotion = change(membersOf(world, leader), ['a', 'b', 'c'])
+    world.cutOff.add(learner.id)
+    world.run(2000)
+    const early = answerOf(ask(world, leader, promotion))
+    expect(early).toMatchObject({ code: 'notCaughtUp', isTransient: true })
+    world.cutOff.clear()
+    world.run(2000)
+    expect(answerOf(ask(world, leader, promotion)).kind).toBe('changed')
+  })
+
   test('is refused with its reason', () => {
     const world = new ReplicaWorld()
     const leader = world.elect()
