@@ -7,12 +7,7 @@ import { BaseSequencer, type TestSpecification } from 'vitest/node'
  */
 const first = [
   'store-api/memory.slow',
-  'degraded/thread.slow',
   'documents/installation.slow',
-  'degraded/real.slow',
-  'degraded/simulated.slow',
-  'scripts/sqlite.slow',
-  'documents/test-runners.slow',
   'commands/torture.slow',
   'etcd-program/procedures.slow',
   'releases/migration.slow',
@@ -23,6 +18,11 @@ const first = [
   'discovery/deployments.slow',
   'discovery/platform.slow',
   'deployment/pm2.slow',
+  'degraded/real.slow',
+  'degraded/simulated.slow',
+  'scripts/sqlite.slow',
+  'documents/test-runners.slow',
+  'degraded/thread.slow',
 ]
 
 function rankOf({ moduleId }: TestSpecification): number {

@@ -87,7 +87,7 @@ function staleCopyOf(caller: string): Excuse {
   return {
     lacks: 'copy',
     caller,
-    outcome: /^(TIMEOUT: .*disk.* is full|waits)|applied index/,
+    outcome: /^(TIMEOUT: .*disk.* is full|waits)|etcdserver: request timed out/,
     reason,
   }
 }

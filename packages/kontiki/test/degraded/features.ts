@@ -244,8 +244,6 @@ export const features: Readonly<Record<string, Feature>> = {
     expect((await service.admin.members(service.adminLimits)).kind).toBe('members'),
   ),
   backup: command(async ({ service }) => {
-    const chunks: Uint8Array[] = []
-    for await (const chunk of service.admin.backup()) chunks.push(chunk)
-    expect(Buffer.concat(chunks).includes(knownKey)).toBe(true)
+    expect((await service.backup()).includes(knownKey)).toBe(true)
   }),
 }

@@ -4,7 +4,7 @@ import { rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { promisify } from 'node:util'
-import type { Admin } from 'kontiki'
+import type { Admin, KontikiError } from 'kontiki'
 import { onTestFinished } from 'vitest'
 import { freePorts } from '../../../../test/harness/waiting.ts'
 import { libraryVersions, loadRelease } from '../../../../test/releases/libraries.ts'
@@ -52,10 +52,21 @@ export class RealService extends Service {
     return client
   }
 
+  /** A backup's requests wait only five seconds, so it is repeated as long as other calls wait. */
+  override async backup(): Promise<Buffer> {
+    for (const deadline = performance.now() + timeoutMs; ; ) {
+      try {
+        return await super.backup()
+      } catch (error) {
+        if ((error as KontikiError).code !== 'TIMEOUT' || performance.now() > deadline) throw error
+      }
+    }
+  }
+
   /** Replaces the cluster by one from its backup. */
   async restore(): Promise<void> {
     const file = join(this.#folder, 'backup')
-    await writeFile(file, this.admin.backup())
+    await writeFile(file, await this.backup())
     await this.stop('cba')
     for (const id of 'abc') {
       const dataDir = this.dataDirOf(id)

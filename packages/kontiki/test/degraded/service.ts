@@ -87,6 +87,12 @@ export abstract class Service {
     await this.eventually(() => this.admin.transferLeadership('a'))
   }
 
+  async backup(): Promise<Buffer> {
+    const chunks: Uint8Array[] = []
+    for await (const chunk of this.admin.backup()) chunks.push(chunk)
+    return Buffer.concat(chunks)
+  }
+
   member(id: string): Member {
     return this.members.get(id) ?? expect.fail(`${id} is down`)
   }

@@ -46,7 +46,7 @@ beforeAll(async () => void (await provideDriver()), 900_000)
 
 for (const [title, shared] of Object.entries({ ...simulatedConditions, ...realConditions })) {
   const row = { ...(shared as Condition), ...realSteps[title] }
-  // Load lengthens the election timeout, and a backup waits only five seconds for a new leader.
+  // Load lengthens the election timeout, which all calls of one row must wait for.
   const options = { timeout: 400_000, concurrent: title !== 'the leader is frozen' }
   const atBothMoments = test.for(['before', 'after'] as const)
   atBothMoments(`${title}, %s the first use`, options, async (moment, context) => {
