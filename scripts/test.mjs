@@ -30,7 +30,7 @@ class Reporter extends DefaultReporter {
     if (isTerminal || (slow && !module.ok())) super.printTestModule(module)
     // An interrupted run never reaches its report.
     for (const test of slow ? module.children.allTests('failed') : []) {
-      this.log(`${test.name}: ${test.result().errors[0]?.stack}`)
+      for (const { stack, diff = '' } of test.result().errors) this.log(`${stack}\n${diff}`)
     }
   }
 
