@@ -24,8 +24,11 @@ function encodeBeyondAscii(text: string): Uint8Array {
       bytes[length++] = unit
       continue
     }
-    const codePoint = text.codePointAt(i) as number
-    if (codePoint > 0xffff) i++
+    // In optimized code of Node 24, `codePointAt` can read beyond the end of a sliced string.
+    const next = unit >> 10 === 0xd800 >> 10 && i + 1 < text.length ? text.charCodeAt(i + 1) : 0
+    const isPair = next >> 10 === 0xdc00 >> 10
+    const codePoint = isPair ? 0x1_0000 + ((unit & 0x3ff) << 10) + (next & 0x3ff) : unit
+    if (isPair) i++
     length = putCodePoint(bytes, length, isSurrogate(codePoint) ? 0xfffd : codePoint)
   }
   return bytes.slice(0, length)

@@ -2,6 +2,7 @@
  * UTF-8 compared with the platform's implementation, for text, random bytes and typical mistakes of
  * decoders.
  */
+import { execFileSync } from 'node:child_process'
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { bytesEqual, noBytes, utf8Decode, utf8Encode, utf8Length } from '../../src/base/bytes.ts'
@@ -117,4 +118,17 @@ test('bytes are equal if each byte is equal', () => {
     { numRuns: 100 },
   )
   expect(bytesEqual(Uint8Array.from([1]), Uint8Array.from([1, 0]))).toBe(false)
+})
+
+test('optimized code does not complete a character that a slice has cut', () => {
+  const code = `
+    import { utf8Encode } from '${new URL('../../dist/base/bytes.js', import.meta.url)}'
+    const lengths = new Set()
+    for (let round = 0; round < 20_000; round++) {
+      lengths.add(utf8Encode(('é😀'.repeat(10) + '😀').slice(0, -1)).length)
+    }
+    process.stdout.write([...lengths].join())`
+  // Without its last tier, V8 keeps the code of Maglev.
+  const args = ['--no-turbofan', '--input-type=module', '--eval', code]
+  expect(execFileSync(process.execPath, args, { encoding: 'utf8' })).toBe('63')
 })
