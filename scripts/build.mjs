@@ -5,6 +5,7 @@
 // programs, and the CommonJS build for Jest. With --generate it stops after the first step. Other
 // arguments go to tsc.
 import { spawnSync } from 'node:child_process'
+import { hash } from 'node:crypto'
 import {
   cpSync,
   existsSync,
@@ -66,8 +67,8 @@ if (newer(source, types) || newer(script, types)) {
     ...['--target', 'static-module', '--wrap', 'es6', '--es6'],
     ...['--keep-case', '--force-number', '--no-create', '--no-verify', '--no-convert'],
     ...['--no-delimited', '--no-typeurl', '--no-service'],
-    // protobufjs stores the roots of a whole process in one place, so the name must be unique.
-    ...['--root', 'kontiki/raft', '--out', code, source],
+    // protobufjs stores the roots of a whole process in one place, also those of other releases.
+    ...['--root', `kontiki/raft/${hash('sha256', readFileSync(source))}`, '--out', code, source],
   ])
   run('protobufjs-cli/bin/pbts', ['--out', types, code])
 }
