@@ -10,7 +10,7 @@ const { save, saveSnapshot, finishCopy } = Journal.prototype
 afterEach(() => void vi.restoreAllMocks())
 
 async function firstFailure(): Promise<string> {
-  for (let seed = 4; seed <= 200; seed += 4) {
+  for (let seed = 4; seed <= 40; seed += 4) {
     const result = await runWithPrograms(seed, overrides)
     if (result.failure !== null) return tellStory(result, null)
   }
@@ -53,13 +53,12 @@ test('a run fails if members send before they save', async () => {
   expect(await firstFailure()).toMatch(/broken +durable data is kept/)
 })
 
-test('a run fails if an abandoned snapshot is activated, and tells its replay', async (context) => {
+test('a run fails if an abandoned snapshot is activated, and tells how to repeat it', async () => {
   const spy = vi.spyOn(Journal.prototype, 'saveSnapshot')
   spy.mockImplementation(function (this: Journal, snapshot, pieces, origin, isAbandoned) {
     return saveSnapshot.call(this, snapshot, isAbandoned() ? [] : pieces, origin, () => false)
   })
   const story = await firstFailure()
-  await context.annotate(story.split('\n', 1).join())
   expect(story).toContain('the snapshot is incomplete')
   expect(story).toMatch(/kontiki sim --seed \d+ --minutes 0.5 --replica --trace/)
 })
