@@ -87,9 +87,12 @@ class Reporter extends DefaultReporter {
 const slow = process.argv.includes('--slow')
 const words = process.argv.slice(2).filter((word) => word !== '--slow')
 const { filter, options } = parseCLI(['vitest', 'run', ...words])
+// As `exclude`, the patterns would replace vitest's own, which leave out node_modules.
+options.cliExclude = options.exclude ?? []
+delete options.exclude
 if (slow && filter.length === 0) filter.push('.slow.test.ts')
 else if (!slow && !filter.some((name) => name.includes('.slow'))) {
-  options.cliExclude = ['**/*.slow.test.ts']
+  options.cliExclude.push('**/*.slow.test.ts')
 }
 
 const compiler = join(root, 'node_modules/typescript-native/bin/tsc')
