@@ -22,7 +22,7 @@ const env = {
   // `npm run` passes the settings of this repository on.
   ...Object.fromEntries(
     Object.entries(process.env).filter(
-      ([name]) => !/^npm_(package|lifecycle|config_(local_prefix|user_agent))/.test(name),
+      ([name]) => !/^npm_(package|lifecycle|config_(local_prefix|user_agent|loglevel))/.test(name),
     ),
   ),
   PATH: join(installers, 'node_modules/.bin') + delimiter + process.env.PATH,

@@ -10,7 +10,8 @@ import { readText, root } from '../tidy/tree.ts'
 test('a publication has the tracked and the built files, but none that an example has left', () => {
   const cwd = mkdtempSync(join(tmpdir(), 'kontiki-publish-'))
   onTestFinished(() => rmSync(cwd, { recursive: true }))
-  const env = { ...process.env, npm_config_local_prefix: undefined, npm_config_offline: 'true' }
+  const settings = { npm_config_offline: 'true', npm_config_loglevel: 'notice' }
+  const env = { ...process.env, npm_config_local_prefix: undefined, ...settings }
   const run = (program: string, ...args: string[]) =>
     execFileSync(program, args, { cwd, env, encoding: 'utf8', stdio: 'pipe' })
   const write = (path: string, text = '') => {
