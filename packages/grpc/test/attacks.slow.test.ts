@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { promisify } from 'node:util'
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { afterEach, beforeEach, expect, test } from 'vitest'
 import { ErrorCode, Flag, FrameType } from '../src/frames.ts'
 import { literalField } from '../src/hpack.ts'
 import { frame, message, RawClient, requestHeaders, uint32 } from './ends.ts'
@@ -16,19 +16,35 @@ import { frame, message, RawClient, requestHeaders, uint32 } from './ends.ts'
 const path = '/test.Test/Echo'
 const megabyte = 1_000_000
 
-/** Answers may take 50 MB. The program sends its port, and its memory when asked. */
+/**
+ * Answers may take 50 MB. The program sends its port, and when asked, the most memory that it has
+ * used. It measures after a garbage collection, since garbage alone can take 400 MB. It also
+ * measures while it makes large answers, since their memory may be free again within the same turn.
+ */
 const program = `
 import { openGrpcServer } from '@kontiki/grpc'
+let peakBytes = 0
+function measure() {
+  gc()
+  const { heapUsed, arrayBuffers } = process.memoryUsage()
+  peakBytes = Math.max(peakBytes, heapUsed + arrayBuffers)
+  return peakBytes
+}
+let largeCount = 0
+function large() {
+  if (++largeCount % 100 === 0) measure()
+  return Buffer.alloc(${megabyte}, 1)
+}
 const { port } = await openGrpcServer({
   host: '127.0.0.1',
   port: 0,
   limits: { waitingBytesMax: ${50 * megabyte} },
   methods: {
     '${path}': { unary: (request) => request },
-    '/test.Test/Large': { unary: () => Buffer.alloc(${megabyte}, 1) },
+    '/test.Test/Large': { unary: large },
   },
 })
-process.on('message', () => process.send(process.memoryUsage.rss()))
+process.on('message', () => process.send(measure()))
 process.on('disconnect', () => process.exit())
 process.send(port)
 `
@@ -40,14 +56,15 @@ function answerOf(process: ChildProcess): Promise<number> {
   return new Promise((resolve) => process.once('message', (value) => resolve(value as number)))
 }
 
-beforeAll(async () => {
-  const parameters = ['--input-type=module', '-e', program]
+beforeEach(async () => {
+  const collection = ['--expose-gc', '--no-concurrent-array-buffer-sweeping']
+  const parameters = [...collection, '--input-type=module', '-e', program]
   const cwd = new URL('.', import.meta.url)
   server = spawn(process.execPath, parameters, { cwd, stdio: ['ignore', 2, 2, 'ipc'] })
   port = await answerOf(server)
 })
 
-afterAll(() => {
+afterEach(() => {
   server.disconnect()
 })
 
@@ -104,8 +121,8 @@ const attacks: readonly [string, Buffer, Buffer, boolean][] = [
 
 const connectionCount = 10
 
-/** Includes garbage. Without the limits, the answers for these connections take 1,000 MB. */
-const memoryMax = 400 * megabyte
+/** Without the limits, the answers for these connections take 1,000 MB. */
+const memoryMax = 300 * megabyte
 
 /** Attacks with several connections until the test is done. Those that the server closes return. */
 async function attack(
