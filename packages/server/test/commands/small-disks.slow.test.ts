@@ -103,6 +103,7 @@ test('the file of a backup, a restore and a check', { timeout }, async (context)
   leave(30)
   expect(await place.run(restore)).toMatchObject({
     status: 0,
+    stdout: expect.stringContaining('had TLS or a secret, pass that setting too'),
     stderr: expect.stringMatching(/small\/new has no space for the first start, .* about 33 MiB/),
   })
   rmSync(join(place.folder, 'small/new'), { recursive: true })

@@ -15,7 +15,16 @@ test('the servers of a run still say which faults they have', () => {
   expect(members?.servers[0]).toMatchObject({ ...kinds, cuts: 0 })
   members?.servers[0]?.disturb(1000)
   expect(members?.faults.healthySince('s1')).toBe(Infinity)
-  expect(members?.operator.excuses(members.servers[0] as never, new Error('any'))).toBe(false)
+})
+
+test('the operator of a run still excuses a second cluster, until the first one exists', () => {
+  const { members } = runSeed(1, { servers: 1, foreign: 0, safetyMs: 1, faults: [], members: true })
+  const excuses = (name: string) =>
+    members?.operator.excuses(members.servers[0] as never, { name, message: '' })
+  expect(excuses('SecondClusterError')).toBe(false)
+  Object.assign(members ?? {}, { clusterId: '' })
+  expect(excuses('SecondClusterError')).toBe(true)
+  expect(excuses('Error')).toBe(false)
 })
 
 test('the oracle of a run still reports a command that no client sent', () => {
