@@ -17,8 +17,8 @@ const path = '/test.Test/Echo'
 const megabyte = 1_000_000
 
 /**
- * Answers may take 50 MB. The program sends its port, and when asked, the most memory that it has
- * used. It measures after a garbage collection, since garbage alone can take 400 MB. It also
+ * Answers may take 50 MB. The program sends its port, and when asked, its highest sample of the
+ * memory. It measures after a garbage collection, since garbage alone can take 400 MB. It also
  * measures while it makes large answers, since their memory may be free again within the same turn.
  */
 const program = `
@@ -210,8 +210,11 @@ test('nghttp is served beside a hundred connections of h2load', async ({
     `http://127.0.0.1:${port}${path}`,
   ]
   const load = run('h2load', ['-n', '200000', '-c', '100', '-m', '50', ...request])
-  do expect((await run('nghttp', request)).stdout).toBe(message('hello').toString())
-  while (load.child.exitCode === null)
+  do {
+    expect((await run('nghttp', request)).stdout).toBe(message('hello').toString())
+    server.send('memory')
+    expect(await answerOf(server)).toBeLessThan(memoryMax)
+  } while (load.child.exitCode === null)
   expect((await load).stdout).toContain('200000 succeeded, 0 failed')
   server.send('memory')
   expect(await answerOf(server)).toBeLessThan(memoryMax)
