@@ -1,6 +1,8 @@
 /**
  * The election timer. Only this file sets `electionDeadline`. Figure 3.1 needs `resetElectionTimer`
- * alone. The other functions change which server campaigns first, so only liveness depends on them.
+ * alone. The other functions change which server campaigns first. Without leases, only liveness
+ * depends on them. With leases (§6.4.1), a server that may have answered a leader must not campaign
+ * within the shortest election timeout, so every rule that shortens the timer has to exclude that.
  */
 import { votersOf } from './configuration.ts'
 import { isUnfitToLead } from './impairment.ts'
@@ -30,7 +32,19 @@ export function setFirstElectionTimer(raft: RaftState): void {
   }
   // If no other server can lead, there is nothing to wait for.
   const voters = votersOf(raft.configuration)
-  if (voters.length === 1 && voters[0] === id) shortenElectionTimer(raft, now)
+  const isSoleVoter = voters.length === 1 && voters[0] === id
+  if (isSoleVoter && !formerVoterMayHoldLease(raft)) shortenElectionTimer(raft, now)
+}
+
+/**
+ * Whether another server may still read under a lease, although this server is the only voter. A
+ * leader that gives up its vote leads until it has committed that change (§4.2.2). The change is
+ * certainly committed once a snapshot covers it, or another configuration follows it.
+ */
+function formerVoterMayHoldLease({ id, options, configurations }: RaftState): boolean {
+  const { previous } = configurations
+  if (options.leaseClockDriftMax === null || previous === null) return false
+  return votersOf(previous).some((voter) => voter !== id)
 }
 
 /** Shortens the running timer to end at `at`, because the leader appears to be gone. */
