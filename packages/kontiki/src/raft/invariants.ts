@@ -136,7 +136,8 @@ export function checkStep(before: CapturedState, raft: RaftState, input: Input):
   }
   // A follower counts replicas only for a commit offer (offers.ts), when its own save completes.
   const hasCounted = raft.role.kind === 'leader' || input.kind === 'saved'
-  if (raft.commitIndex > before.commitIndex && hasCounted) {
+  // The input `committed` reports an earlier commit, whose entry may have any term.
+  if (raft.commitIndex > before.commitIndex && hasCounted && input.kind !== 'committed') {
     assert(
       raft.log.termAt(raft.commitIndex) === raft.currentTerm,
       'a leader counts only entries of its term (§3.6.2)',
