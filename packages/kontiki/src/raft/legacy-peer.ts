@@ -132,6 +132,16 @@ export class LegacyCredit {
     return this.#provenIndex
   }
 
+  /**
+   * The counts that determine all later results. The explorer compares states by them.
+   *
+   * @internal
+   */
+  get counts(): readonly number[] {
+    const uncreditedCount = this.#coveredRequestCount - this.#successCount
+    return [this.#provenIndex, uncreditedCount, ...this.#covers, ...this.#requestCounts]
+  }
+
   /** Records a request that covers the log through `cover`. */
   sent(cover: LogIndex): void {
     this.#sentCount += 1
