@@ -67,9 +67,18 @@ export const mutantsOfMembership = [
   },
   {
     name: 'change-before-own-commit',
-    file: 'packages/kontiki/src/raft/membership.ts',
-    replace: '  return commitIndex >= firstIndexOfTerm\n',
-    by: '  return true\n',
+    edits: [
+      {
+        file: 'packages/kontiki/src/raft/membership.ts',
+        replace: "  if (!hasCommittedInTerm(raft, role)) return refuseBecause('notReady')\n",
+        by: '',
+      },
+      {
+        file: 'packages/kontiki/src/raft/membership.ts',
+        replace: 'newestIndex && hasCommittedInTerm(raft, leader)',
+        by: 'newestIndex',
+      },
+    ],
     bug: 'a new leader changes the configuration before it has committed anything (Ongaro 2015)',
   },
   {
@@ -118,7 +127,7 @@ export const mutantsOfMembership = [
     edits: [
       {
         file: 'packages/kontiki/src/raft/membership.ts',
-        replace: '  if (!isSettled(raft, role) || isTransferring(raft))',
+        replace: '  if (!isSettled(raft) || isTransferring(raft))',
         by: '  if (isTransferring(raft))',
       },
       {

@@ -25,7 +25,7 @@ import type { ChangeMembership } from './input.ts'
 import { CatchUp, Peer } from './peer.ts'
 import { hasQuorum } from './quorum.ts'
 import { advanceCommitIndex, heartbeat } from './replication.ts'
-import { becomeFollower, type Leader, leaderIdOf } from './role.ts'
+import { becomeFollower, hasCommittedInTerm, type Leader, leaderIdOf } from './role.ts'
 import type { RaftState } from './state.ts'
 import { isTransferring } from './transfer.ts'
 import { entry, type LogIndex, type Milliseconds, type ServerId } from './types.ts'
@@ -116,7 +116,7 @@ function checkChange(raft: RaftState, target: Configuration, force: boolean): Re
   // configuration is committed. A change could then start from the wrong one (the bug found in 2015
   // in single-server changes).
   if (!hasCommittedInTerm(raft, role)) return refuseBecause('notReady')
-  if (!isSettled(raft, role) || isTransferring(raft)) return refuseBecause('changeUnderWay')
+  if (!isSettled(raft) || isTransferring(raft)) return refuseBecause('changeUnderWay')
   // With `force` the change is made even if disks are full. Its entry takes only one sector.
   if (!force && !hasRoomToPropose(raft, role)) return refuseBecause('diskFull')
   if (target.voters.length === 0) return refuseBecause('noVoter')
@@ -169,17 +169,13 @@ function isInContact(raft: RaftState, leader: Leader, id: ServerId): boolean {
 }
 
 /** Whether no change is under way: the newest configuration is committed, and is not joint. */
-export function isSettled(raft: RaftState, leader: Leader): boolean {
-  return isConfigurationCommitted(raft, leader) && !isJoint(raft.configuration)
+export function isSettled({ commitIndex, configuration, configurations }: RaftState): boolean {
+  return commitIndex >= configurations.newestIndex && !isJoint(configuration)
 }
 
 /** Whether the newest configuration and an entry of this leader's own term are committed. */
 function isConfigurationCommitted(raft: RaftState, leader: Leader): boolean {
   return raft.commitIndex >= raft.configurations.newestIndex && hasCommittedInTerm(raft, leader)
-}
-
-function hasCommittedInTerm({ commitIndex }: RaftState, { firstIndexOfTerm }: Leader): boolean {
-  return commitIndex >= firstIndexOfTerm
 }
 
 function appendConfiguration(raft: RaftState, leader: Leader, next: Configuration): LogIndex {

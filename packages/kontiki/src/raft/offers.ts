@@ -12,7 +12,7 @@ import { type AppendEntriesResponse, appendEntriesRequest } from './message.ts'
 import { sendNow } from './outbox.ts'
 import type { Peer } from './peer.ts'
 import { isQuorumOfTwo } from './quorum.ts'
-import type { Leader } from './role.ts'
+import { hasCommittedInTerm, type Leader } from './role.ts'
 import type { RaftState } from './state.ts'
 import type { LogIndex, RequestId, ServerId } from './types.ts'
 
@@ -43,14 +43,15 @@ export function offerCommits(raft: RaftState, leader: Leader): void {
   }
 }
 
-/**
- * Whether a commit offer to the peer is safe: the two disks must be a quorum, and the leader must
- * have committed in its own term, so that no offer commits an entry of an earlier term (§3.6.2).
- */
+/** Whether a commit offer to the peer is useful and safe. */
 function mayOfferCommit(raft: RaftState, leader: Leader, peer: Peer): boolean {
   if (!raft.options.offerCommits || !acceptsOffers(peer) || !votersCanSave(raft, leader))
     return false
-  return isSettled(raft, leader) && isQuorumOfTwo(raft.configuration, raft.id, peer.id)
+  // The follower commits each offered entry as soon as it has saved it. For an entry of an earlier
+  // term, two copies are not enough: a later leader could still replace it (§3.6.2, Figure 3.7).
+  if (!hasCommittedInTerm(raft, leader)) return false
+  // The two disks must be a quorum, in a configuration that can no longer be reverted.
+  return isSettled(raft) && isQuorumOfTwo(raft.configuration, raft.id, peer.id)
 }
 
 /** Whether the peer has forwarded a command, and its log is known to match the leader's. */

@@ -17,7 +17,7 @@ import { acceptsOffers, noOfferWasApplied, readIndexOf } from './offers.ts'
 import { type Outbox, sendAfterSave, sendNow } from './outbox.ts'
 import { isQuorumOfTwo, reachedByQuorum } from './quorum.ts'
 import { announce, sendEmptyAppendEntries } from './replication.ts'
-import { type Follower, type Leader, leaderIdOf } from './role.ts'
+import { type Follower, hasCommittedInTerm, type Leader, leaderIdOf } from './role.ts'
 import type { RaftState } from './state.ts'
 import type { LogIndex, Milliseconds, RequestId, ServerId } from './types.ts'
 
@@ -54,14 +54,6 @@ export function handleRead(raft: RaftState, { readId, consistency, origin }: Rea
     refusal = 'notLeader'
   }
   outbox.answers.push({ kind: 'readRefused', readId, refusal, leaderId })
-}
-
-/**
- * Whether an entry of the leader's own term is committed. Before that, the leader does not know
- * what its predecessors have committed.
- */
-function hasCommittedInTerm(raft: RaftState, leader: Leader): boolean {
-  return raft.commitIndex >= leader.firstIndexOfTerm
 }
 
 /**

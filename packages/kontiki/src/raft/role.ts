@@ -115,6 +115,14 @@ export function leaderIdOf(raft: RaftState): ServerId | null {
 }
 
 /**
+ * Whether an entry of the leader's own term is committed. Before that, the leader does not know
+ * what its predecessors have committed.
+ */
+export function hasCommittedInTerm(raft: RaftState, leader: Leader): boolean {
+  return raft.commitIndex >= leader.firstIndexOfTerm
+}
+
+/**
  * Becomes a follower in the current term. The vote is kept, since a server votes at most once per
  * term. The election timer is restarted only for a former leader, whose timer was not running.
  */
