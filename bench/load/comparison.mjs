@@ -19,7 +19,9 @@ export function compare(before, now) {
 }
 
 function compared(key, old, value, unit) {
-  return [key, figure(old), figure(value), unit, old > 0 ? changeOf(value / old, unit) : 'new']
+  const withoutRatio = old === 0 ? '' : 'new'
+  const change = old > 0 ? changeOf(value / old, unit) : withoutRatio
+  return [key, figure(old), figure(value), unit, change]
 }
 
 /** Formats a change. Lower is better for times and memory, higher for rates. Counts are neither. */

@@ -1,13 +1,13 @@
 /** One of three programs that add and run jobs: with `openStore`, or with BullMQ. */
-import { createRequire } from 'node:module'
 import { setTimeout as delay } from 'node:timers/promises'
 import { type MemberStore, openStore } from 'kontiki'
 import { decodeStoreResult, encodeStoreRequest } from 'kontiki/internal/store'
 import { answerParent, fromParent } from '../load/group.mjs'
 import { closedLoop } from '../load/loops.mjs'
+import { loadBullMq } from './bullmq.ts'
 
-/** Only BullMQ has `primaryPorts`: where each program reaches the primary. */
-const given = fromParent<{ quotaBytes?: number; primaryPorts?: readonly number[] }>()
+/** Only BullMQ has a `primaryPort`. */
+const given = fromParent<{ quotaBytes?: number; primaryPort?: number }>()
 
 /** An input has 200 bytes as JSON. */
 interface Input {
@@ -59,7 +59,7 @@ async function openKontiki({ place, quotaBytes }: typeof given) {
 
 /** The jobs have the attempts and the retention that are the defaults of Kontiki. */
 async function openBullMq(port: number): Promise<void> {
-  const { Queue, Worker } = createRequire(new URL('../peers/bullmq/', import.meta.url))('bullmq')
+  const { Queue, Worker } = loadBullMq()
   const connection = { host: '127.0.0.1', port }
   const retention = { removeOnComplete: { age: 3600 }, removeOnFail: { age: 7 * 86_400 } }
   const queue = new Queue('jobs', { connection, defaultJobOptions: { attempts: 5, ...retention } })
@@ -76,11 +76,11 @@ async function openBullMq(port: number): Promise<void> {
 
 answerParent({
   start: () => {
-    const port = given.primaryPorts?.[given.number]
+    const port = given.primaryPort
     return port === undefined ? openKontiki(given) : openBullMq(port)
   },
   /** Whether the leader or the primary is on another host. */
-  follows: () => (store ? store.server.status().role === 'follower' : given.number > 0),
+  follows: () => store === undefined || store.server.status().role === 'follower',
   add: (load: { inFlight: number; measureMs: number }) => {
     return closedLoop({ ...load, warmUpMs: 0, operation: () => add() })
   },

@@ -1,11 +1,10 @@
 /** The benchmark `queue`: `store.queue` beside BullMQ, with a backlog, and under a steady load. */
-import { execFileSync } from 'node:child_process'
-import { existsSync } from 'node:fs'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Row, Settings } from '../load/benchmark.js'
 import { Group } from '../load/group.mjs'
 import type { Measured } from '../load/loops.mjs'
 import { columns, figure, median } from '../load/table.mjs'
+import { installBullMq } from './bullmq.ts'
 import type { Handled } from './queue-member.ts'
 import { findServer, withServers } from './valkey.ts'
 
@@ -43,16 +42,15 @@ export async function run({ kinds = ['jobs'], measureMs, delayed, hasRedis }: Se
     if (!hasRedis) return
     const { version } = findServer()
     if (rounds === 1) console.log(`Node ${process.version}; ${version}`)
-    const cwd = new URL('../peers/bullmq/', import.meta.url)
-    const isInstalled = existsSync(new URL('node_modules', cwd))
-    if (!isInstalled) execFileSync('npm', ['ci', '--ignore-scripts'], { cwd })
-    await withServers(delayed, ({ primaryPorts, connect }) => {
+    installBullMq()
+    // BullMQ waits for no replica, so a program on the primary's host would meet no delay at all.
+    await withServers(delayed, ({ remotePort: primaryPort, connect }) => {
       const servers = all.map(connect)
       const cpuUs = async (): Promise<number> => {
         const infos = await Promise.all(servers.map((server) => server.info('cpu')))
         return 1e6 * sum((infos.join().match(/(?<=used_cpu_(sys|user):)[\d.]+/g) ?? []).map(Number))
       }
-      return measure('BullMQ', { primaryPorts }, (group) => compared(group, measureMs, cpuUs))
+      return measure('BullMQ', { primaryPort }, (group) => compared(group, measureMs, cpuUs))
     })
   }
   // The second system can suffer from the writes of the first, so they take turns.
@@ -110,17 +108,39 @@ async function compared(group: Group, measureMs: number, serversCpuUs: () => Pro
     await note(`add-${level}`, sum(added.map(({ perSecond }) => perSecond)), count, before)
     before = await usage()
     await askAll(group, 'work', (number) => ({ concurrency: share(number) }), some)
-    const handled = (await stopAfter(group, count, some)).filter(({ firstMs }) => firstMs > 0)
+    const workers = await stopAfter(group, count, some)
+    if (level > 1) Object.assign(figures, await sharesOf(group, `run-${level}`, workers))
+    const handled = workers.filter(({ firstMs }) => firstMs > 0)
     const fromMs = Math.min(...handled.map(({ firstMs }) => firstMs))
     const ms = Math.max(...handled.map(({ lastMs }) => lastMs)) - fromMs
     await note(`run-${level}`, (1000 * count) / ms, count, before)
   }
+  return { ...figures, ...(await addSingleJobs(group, measureMs)) }
+}
+
+/** Returns each instance's share of the jobs. The first is the one that adds single jobs. */
+async function sharesOf(group: Group, name: string, workers: readonly Handled[]): Promise<Figures> {
+  const follows = await group.askAll<boolean>('follows')
+  const leaderLast = all.toSorted((a, b) => Number(follows[b]) - Number(follows[a]))
+  const counts = leaderLast.map((number) => workers[number]?.waitsMs.length ?? 0)
+  return Object.fromEntries(
+    counts.map((count, at) => [
+      `${name}, % run by instance ${at + 1}`,
+      (100 * count) / sum(counts),
+    ]),
+  )
+}
+
+/** One instance adds jobs for the idle workers of all three. */
+async function addSingleJobs(group: Group, measureMs: number): Promise<Figures> {
   await askAll(group, 'work', (number) => ({ concurrency: shareOf(number) }))
   await delay(500)
   const single = { count: Math.ceil(measureMs / 10), perSecond: 40 }
   const [error] = await group.ask<string[]>(await group.find('follows'), 'addSteadily', single)
   if (error !== undefined) throw new Error(error)
-  const waitsMs = (await stopAfter(group, single.count)).flatMap((one) => one.waitsMs)
+  const workers = await stopAfter(group, single.count)
+  const figures = await sharesOf(group, 'single jobs', workers)
+  const waitsMs = workers.flatMap((one) => one.waitsMs)
   waitsMs.sort((a, b) => a - b)
   figures['add to handler, median ms'] = median(waitsMs) as number
   figures['add to handler, p99 ms'] = waitsMs[Math.ceil(0.99 * waitsMs.length) - 1] as number

@@ -24,8 +24,10 @@ export function findServer(): { program: string; version: string } {
 
 /** The three servers. The first is the primary. */
 export interface Servers {
-  /** The ports of the primary, for a program on the host of each server. */
-  readonly primaryPorts: readonly number[]
+  /** The port of the primary, for a program on the same host. */
+  readonly localPort: number
+  /** The port of the primary, for a program on another host. */
+  readonly remotePort: number
   /** Connects a program on the host of a replica to a server. */
   connect(server: number): Redis
 }
@@ -70,7 +72,7 @@ export async function withServers(
     await waitFor('two replicas are online', async () => {
       return (await primary.info('replication')).match(/state=online/g)?.length === 2
     })
-    await action({ primaryPorts: [ports[0], primaryPort, primaryPort] as number[], connect })
+    await action({ localPort: ports[0] as number, remotePort: primaryPort as number, connect })
   } finally {
     for (const client of clients) client.disconnect()
     await Promise.all(servers.map((server) => server.kill()))
