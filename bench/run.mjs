@@ -18,6 +18,7 @@ import { MissingPeer } from './peers/line-process.mjs'
 
 /** The benchmarks, in the order in which they run. */
 const benchmarks = {
+  service: './dist/service.js',
   propose: './propose.mjs',
   replica: './dist/replica.js',
   hashicorp: './peers/hashicorp.mjs',
@@ -44,15 +45,18 @@ const benchmarks = {
 const usage = `usage: npm run bench -- [${Object.keys(benchmarks).join('|')}]... [options]
   --in-flight LIST     concurrent operations in closed loops (1,32,256,1000)
   --payload BYTES      size of a command (256)
-  --rounds N           runs of each benchmark, in turn, whose medians are printed (3);
+  --rounds N           runs of each benchmark, in turn, whose medians are printed (3; service: 1);
                        failover, size and stalls run once
   --seconds S          duration of each measurement (3, after a second of warm-up;
-                       etcd, queue: 2; redis: 1.5)
-  --kinds LIST         requests of stalls, workloads of etcd, redis and queue, or steps of size
+                       etcd, queue: 2; redis: 1.5; service: 7)
+  --kinds LIST         requests of stalls, workloads of etcd, redis, queue and sqlite,
+                       steps of size, or events of service --minutes
+  --rate N             service: offer N requests a second, and do not search for the highest rate
+  --minutes N          service: an endurance run at --rate, which verifies the data at its end
   --sizes LIST         size: GiB of keys and values in a store (0.4,4)
   --values LIST        size: bytes of a value (500,5000)
-  --systems LIST       etcd, redis, queue, size: the systems to measure (kontiki,etcd,redis)
-  --delay MS           etcd, redis, queue, sqlite: the one-way delay between two hosts (0)
+  --systems LIST       the systems that a comparison measures (kontiki,etcd,redis,postgres)
+  --delay MS           etcd, redis, queue, sqlite, service: the one-way delay between two hosts (0)
   --tls                etcd: TLS with certificates on all connections
   --warm               no effect: etcd measures new and warm servers
   --node FILE          etcd: the binary of Node for Kontiki (this one)
@@ -75,12 +79,14 @@ function readArguments() {
   const options = {
     'in-flight': { type: 'string', default: '1,32,256,1000' },
     payload: { type: 'string', default: '256' },
-    rounds: { type: 'string', default: '3' },
+    rounds: { type: 'string' },
+    rate: { type: 'string' },
+    minutes: { type: 'string' },
     seconds: { type: 'string' },
     kinds: { type: 'string' },
     sizes: { type: 'string', default: '0.4,4' },
     values: { type: 'string', default: '500,5000' },
-    systems: { type: 'string', default: 'kontiki,etcd,redis' },
+    systems: { type: 'string', default: 'kontiki,etcd,redis,postgres' },
     delay: { type: 'string', default: '0' },
     tls: { type: 'boolean', default: false },
     warm: { type: 'boolean', default: false },
@@ -112,8 +118,6 @@ function readyFiles() {
 
 /** Returns the URL of a copy of the benchmarks that uses the code of another clone. */
 function benchmarksOf(clone) {
-  if (!existsSync(join(clone, 'bin/dist')))
-    fail(`--baseline must be a built clone; ${clone} is not`)
   const root = mkdtempSync(join(tmpdir(), 'kontiki-bench-baseline-'))
   process.on('exit', () => rmSync(root, { recursive: true }))
   cpSync(new URL('.', import.meta.url), join(root, 'bench'), { recursive: true })
@@ -136,31 +140,44 @@ const settings = {
   kinds: values.kinds?.split(','),
   sizesGiB: values.sizes.split(',').map((text) => numberOf('sizes', text, 16)),
   valueBytes: values.values.split(',').map((text) => Math.ceil(numberOf('values', text, 2 ** 20))),
-  systems: values.systems.split(',').filter((system) => system !== 'redis'),
+  systems: values.systems.split(',').filter((system) => !['redis', 'postgres'].includes(system)),
+  hasPostgres: values.systems.split(',').includes('postgres'),
   hasRedis: values.systems.split(',').includes('redis'),
   delayMs: values.delay === '0' ? 0 : numberOf('delay', values.delay, 50),
+  baseline: values.baseline === undefined ? undefined : resolve(values.baseline),
+  rate: values.rate === undefined ? undefined : numberOf('rate', values.rate, 20_000),
+  minutes: values.minutes === undefined ? undefined : numberOf('minutes', values.minutes, 600),
   hasTls: values.tls,
   node: values.node,
   warmUpMs: 1000,
   measureMs: values.seconds && numberOf('seconds', values.seconds, 3600) * 1000,
 }
-for (const name of settings.kinds === undefined ? [] : names) {
-  const { kindNames = settings.kinds } = await import(benchmarks[name])
-  const kind = settings.kinds.find((one) => !kindNames.includes(one))
-  if (kind !== undefined) fail(`${name} has no kind ${kind}; use ${kindNames.join(', ')}`)
+if (settings.kinds !== undefined) {
+  const modules = await Promise.all(names.map((name) => import(benchmarks[name])))
+  const known = modules.flatMap(({ kindNames = [] }) => kindNames)
+  const kind = settings.kinds.find((one) => !known.includes(one))
+  if (kind !== undefined && known.length > 0) {
+    fail(`${names.join(' or ')} has no kind ${kind}; use ${known.join(', ')}`)
+  }
+}
+if (settings.minutes !== undefined && settings.rate === undefined) fail('--minutes needs --rate')
+if (settings.rate !== undefined && !names.includes('service')) fail('only service takes --rate')
+if (settings.baseline && !existsSync(join(settings.baseline, 'packages/kontiki/dist'))) {
+  fail(`--baseline must be a built clone; ${values.baseline} is not`)
 }
 for (const name of settings.delayMs > 0 ? names : []) {
-  if (!['etcd', 'redis', 'queue', 'sqlite'].includes(name)) fail(`${name} takes no --delay`)
+  if (!['etcd', 'redis', 'queue', 'sqlite', 'service'].includes(name))
+    fail(`${name} takes no --delay`)
 }
 for (const system of settings.systems) {
   if (system !== 'kontiki' && system !== 'etcd') {
-    fail(`there is no system ${system}; use kontiki, etcd, redis`)
+    fail(`there is no system ${system}; use kontiki, etcd, redis, postgres`)
   }
 }
 if (settings.node !== undefined && spawnSync(settings.node, ['--version']).status !== 0) {
   fail(`--node must be a binary of Node; ${settings.node} does not run`)
 }
-const rounds = numberOf('rounds', values.rounds, 1000)
+const rounds = numberOf('rounds', values.rounds ?? '3', 1000)
 const base = readyFiles()
 const baseline = values.baseline === undefined ? null : benchmarksOf(values.baseline)
 const delayed =
@@ -177,7 +194,9 @@ const missing = new Set()
 
 async function runInto(all, benchmark, only = {}) {
   const measureMs = settings.measureMs || (benchmark.measureMs ?? 3000)
-  for (const row of await benchmark.run({ ...settings, ...only, measureMs, delayed })) {
+  const kinds = settings.kinds?.filter((kind) => benchmark.kindNames?.includes(kind) ?? true)
+  if (kinds?.length === 0) return
+  for (const row of await benchmark.run({ ...settings, ...only, kinds, measureMs, delayed })) {
     const key = [row.what, row.inFlight ?? '', row.payloadBytes ?? ''].join(' ').trim()
     all.set(key, [...(all.get(key) ?? []), row])
   }
@@ -185,20 +204,27 @@ async function runInto(all, benchmark, only = {}) {
 
 async function runBaseline(name) {
   const benchmark = await import(new URL(benchmarks[name], baseline))
-  await runInto(measuredBefore, benchmark, { systems: ['kontiki'], hasRedis: false })
+  await runInto(measuredBefore, benchmark, {
+    systems: ['kontiki'],
+    hasRedis: false,
+    hasPostgres: false,
+  })
 }
 
 for (let round = 1; round <= rounds; round++) {
   for (const name of names) {
     if (missing.has(name)) continue
     const benchmark = await import(benchmarks[name])
-    if (round > (benchmark.roundsMax ?? rounds)) continue
+    const wanted = values.rounds === undefined ? (benchmark.roundsByDefault ?? rounds) : rounds
+    const last = Math.min(wanted, benchmark.roundsMax ?? wanted)
+    if (round > last) continue
+    const needsBaseline = baseline !== null && !benchmark.loadsBaseline
     if (round === 1) process.stdout.write(`\n${name}: ${benchmark.about}\n`)
-    process.stderr.write(`round ${round} of ${rounds}: ${name}\n`)
+    process.stderr.write(`round ${round} of ${last}: ${name}\n`)
     try {
-      if (baseline !== null && round % 2 === 0) await runBaseline(name)
+      if (needsBaseline && round % 2 === 0) await runBaseline(name)
       await runInto(measured, benchmark)
-      if (baseline !== null && round % 2 === 1) await runBaseline(name)
+      if (needsBaseline && round % 2 === 1) await runBaseline(name)
     } catch (error) {
       if (!(error instanceof MissingPeer)) throw error
       missing.add(name)
@@ -228,7 +254,7 @@ for (const name of names) {
   const { report } = await import(benchmarks[name])
   process.stdout.write(report?.(figures) ?? '')
 }
-if (baseline !== null) {
+if (before.length > 0) {
   const ours = figures.filter(({ key }) => measuredBefore.has(key))
   process.stdout.write(compare(before, ours))
 }

@@ -6,6 +6,11 @@ export interface Settings {
   readonly kinds?: readonly string[]
   readonly systems: readonly string[]
   readonly hasRedis: boolean
+  readonly hasPostgres: boolean
+  /** The folder of another release. */
+  readonly baseline?: string
+  readonly rate?: number
+  readonly minutes?: number
   readonly hasTls: boolean
   readonly node?: string
   readonly payloadBytes: number

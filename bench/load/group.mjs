@@ -36,8 +36,9 @@ export class Group {
     return group
   }
 
-  /** Restarts a process after it was killed. */
-  async restart(number) {
+  /** Restarts a process after it was killed. The changed settings stay for later starts. */
+  async restart(number, changes = {}) {
+    Object.assign(this.settings, changes)
     await this.members[number].ended
     this.#add(number)
     await this.ask(number, 'start')

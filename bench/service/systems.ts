@@ -1,0 +1,50 @@
+/** Starts the three instances of the service on a system, fills them, and stops them again. */
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { type Delayed, Group } from '../load/group.mjs'
+import { MissingPeer } from '../peers/line-process.mjs'
+import { installBullMq } from './bullmq.js'
+import { withPostgres } from './postgres-servers.js'
+import { schema } from './shop.ts'
+import { findServer, withServers } from './valkey.js'
+
+type Action = (group: Group) => Promise<void>
+
+/** Returns the version of the release in a folder. */
+export function versionOf(library: string): string {
+  return JSON.parse(readFileSync(join(library, 'package.json'), 'utf8')).version
+}
+
+export async function withKontiki(library: string, delayed: Delayed, action: Action) {
+  console.log(`Kontiki ${versionOf(library)}`)
+  const starting = Group.start('dist/kontiki-instance.js', { library }, 3, delayed)
+  const group = await starting.catch((error: Error) => {
+    if (!error.message.startsWith('no driver')) throw error
+    throw new MissingPeer('it needs Node 24, or: npm run sqlite -- driver')
+  })
+  await group.stopAfter(async () => {
+    await group.ask(0, 'fill')
+    await action(group)
+  })
+}
+
+/** The first instance is on the host of both primaries, as one of Kontiki's is the leader. */
+export async function withPeer(delayed: Delayed, action: Action): Promise<void> {
+  const { version } = findServer()
+  installBullMq()
+  await withPostgres(delayed, (postgres) =>
+    withServers(delayed, async (valkey) => {
+      console.log(`${postgres.version}, ${version} and BullMQ`)
+      await postgres.pool.query(schema)
+      const group = await Group.start('dist/peer-instance.js', {
+        postgresPorts: [postgres.localPort, postgres.remotePort, postgres.remotePort],
+        valkeyPorts: [valkey.localPort, valkey.remotePort, valkey.remotePort],
+      })
+      await group.stopAfter(async () => {
+        await group.ask(0, 'fill')
+        await postgres.pool.query('ANALYZE products, accounts')
+        await action(group)
+      })
+    }),
+  )
+}
