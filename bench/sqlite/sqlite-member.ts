@@ -4,8 +4,7 @@ import { join } from 'node:path'
 import { type DatabaseMember, openDatabase } from '@kontiki/sqlite'
 import { answerParent, fromParent } from '../load/group.mjs'
 import { closedLoop } from '../load/loops.mjs'
-import type { Times } from './sqlite.ts'
-import { accountsSchema, nextAccounts } from './transfer.ts'
+import { accountsSchema, nextAccounts, type SqlLoad } from './sql-loads.ts'
 
 const { place, directory } = fromParent()
 const text = 'x'.repeat(200)
@@ -20,14 +19,14 @@ answerParent({
 
   leads: (): boolean => db.server.status().role === 'leader',
 
-  insert(settings: Times & { inFlight: number }) {
+  insert(load: SqlLoad) {
     const operation = () => db.run('INSERT INTO items (data) VALUES (?)', [text])
-    return closedLoop({ ...settings, operation })
+    return closedLoop({ ...load, operation })
   },
 
-  transfer(settings: Times & { inFlight: number }) {
+  transaction(load: SqlLoad) {
     const operation = () => {
-      const [from, to] = nextAccounts()
+      const [from, to] = nextAccounts(load)
       return db.transaction(async (tx) => {
         const source = await tx.get('SELECT balance FROM accounts WHERE id = ?', [from])
         const balance = Number(source?.balance) - 1
@@ -35,11 +34,14 @@ answerParent({
         await tx.run('UPDATE accounts SET balance = balance + 1 WHERE id = ?', [to])
       })
     }
-    return closedLoop({ ...settings, operation })
+    return closedLoop({ ...load, operation })
   },
 
   /** Returns the microseconds of a stale read, and of the same read by the driver in a copy. */
   async read(): Promise<number[]> {
+    const count = 5000
+    const ids = JSON.stringify(Array.from({ length: count }, (_, at) => at + 1))
+    await db.run('REPLACE INTO items SELECT value, ? FROM json_each(?)', [text, ids])
     const path = join(directory, 'copy.sqlite')
     await db.backup(path)
     const require = createRequire(import.meta.resolve('@kontiki/sqlite'))
@@ -50,7 +52,6 @@ answerParent({
     const sql = 'SELECT * FROM items WHERE id = ?'
     const prepared = alone.prepare(sql)
     const best = [Infinity, Infinity]
-    const count = 5000
     for (let round = 0; round < 20; round++) {
       const began = performance.now()
       for (let id = 1; id <= count; id++) await db.get(sql, [id], { consistency: 'stale' })

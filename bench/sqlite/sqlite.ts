@@ -1,41 +1,90 @@
-/** Benchmark of `openDatabase`: inserts against PostgreSQL, and stale reads against SQLite alone. */
+/** Benchmark of `openDatabase`: writes against PostgreSQL, and stale reads against SQLite alone. */
+import type pg from 'pg'
 import type { Settings } from '../load/benchmark.js'
 import { Group } from '../load/group.mjs'
 import type { Measured } from '../load/loops.mjs'
 import { MissingPeer } from '../peers/line-process.mjs'
-import { measurePostgres, transferWarming, warming } from './postgres.ts'
-
-const levels = [1, 64]
+import { measurePostgres } from './postgres.ts'
+import { withPostgres } from './postgres-servers.ts'
+import { accountsSchema, type SqlLoad, warming } from './sql-loads.ts'
 
 export const about = 'inserts and transactions in a follower and in the leader; reads of one row'
 
-export interface Times {
-  readonly warmUpMs: number
-  readonly measureMs: number
+export const kindNames = ['insert', 'transaction', 'read']
+
+const workloads = [
+  { name: 'insert', kind: 'insert', inFlight: 1 },
+  { name: 'insert', kind: 'insert', inFlight: 64 },
+  { name: 'transaction', kind: 'transaction', inFlight: 1 },
+  { name: 'transaction on one row', kind: 'transaction', inFlight: 9, isOnOneRow: true },
+  { name: 'transaction on many rows', kind: 'transaction', inFlight: 9 },
+] as const
+
+interface Loads {
+  readonly warming: readonly SqlLoad[]
+  readonly measured: readonly (SqlLoad & { readonly name: string })[]
 }
 
-export async function run({ warmUpMs, measureMs, delayed }: Settings): Promise<object[]> {
-  const rows: object[] = []
+export async function run(settings: Settings): Promise<object[]> {
+  const { kinds = kindNames, warmUpMs, measureMs, delayed, hasPostgres } = settings
+  const isChosen = ({ kind }: { kind: string }): boolean => kinds.includes(kind)
+  const loads: Loads = {
+    warming: warming.filter(isChosen),
+    measured: workloads.filter(isChosen).map((load) => ({ ...load, warmUpMs, measureMs })),
+  }
   const group = await Group.start('dist/sqlite-member.js', {}, 3, delayed).catch((error: Error) => {
     if (!error.message.startsWith('no driver')) throw error
     throw new MissingPeer('it needs Node 24, or: npm run sqlite -- driver')
   })
-  await group.stopAfter(async () => {
-    for (const load of warming) await group.ask(0, 'insert', load)
-    const leads = await group.askAll<boolean>('leads')
+  const rows = await group.stopAfter(async () => [
+    ...(await writeToKontiki(group, loads)),
+    ...(kinds.includes('read') ? await readFromKontiki(group) : []),
+  ])
+  if (!hasPostgres) return rows
+  try {
+    rows.push(...(await withPostgres(delayed, ({ pool }) => writeToPostgres(pool, loads))))
+  } catch (error) {
+    if (!(error instanceof MissingPeer)) throw error
+    console.error(`PostgreSQL is left out: ${error.message}`)
+  }
+  return rows
+}
+
+async function writeToKontiki(group: Group, loads: Loads): Promise<object[]> {
+  const rows: object[] = []
+  for (const load of loads.warming) await group.askAll(load.kind, load)
+  const leads = await group.askAll<boolean>('leads')
+  for (const load of loads.measured) {
+    const { name, kind, inFlight } = load
     for (const role of ['follower', 'leader']) {
-      const member = leads.indexOf(role === 'leader')
-      const measure = async (what: string, ask: string, inFlight: number): Promise<void> => {
-        const measured = await group.ask<Measured>(member, ask, { inFlight, warmUpMs, measureMs })
-        rows.push({ what: `sqlite ${what}, ${role}`, unit: 'per s', inFlight, ...measured })
-      }
-      for (const inFlight of levels) await measure('insert', 'insert', inFlight)
-      await group.ask(member, 'transfer', transferWarming)
-      await measure('transaction', 'transfer', 1)
+      const measured = await group.ask<Measured>(leads.indexOf(role === 'leader'), kind, load)
+      rows.push({ what: `sqlite ${name}, ${role}`, unit: '/s', inFlight, ...measured })
     }
-    const [stale, alone] = await group.ask<number[]>(0, 'read')
-    rows.push({ what: 'sqlite stale read', unit: 'µs', value: stale })
-    rows.push({ what: 'sqlite alone read', unit: 'µs', value: alone })
-  })
-  return [...rows, ...(await measurePostgres(levels, { warmUpMs, measureMs }, delayed))]
+    if (kind !== 'transaction' || inFlight === 1) continue
+    // In a service, the write lock also passes from one instance to another.
+    const shares = await group.askAll<Measured>(kind, { ...load, inFlight: inFlight / 3 })
+    const perSecond = shares.reduce((sum, share) => sum + share.perSecond, 0)
+    const failed = shares.reduce((sum, share) => sum + share.failed, 0)
+    rows.push({ what: `sqlite ${name}, all members`, unit: '/s', inFlight, perSecond, failed })
+  }
+  return rows
+}
+
+async function readFromKontiki(group: Group): Promise<object[]> {
+  const [stale, alone] = await group.ask<number[]>(0, 'read')
+  return [
+    { what: 'sqlite stale read', unit: 'µs', value: stale },
+    { what: 'sqlite alone read', unit: 'µs', value: alone },
+  ]
+}
+
+async function writeToPostgres(pool: pg.Pool, loads: Loads): Promise<object[]> {
+  const rows: object[] = []
+  await pool.query(`CREATE TABLE items (id bigserial PRIMARY KEY, data text); ${accountsSchema}`)
+  for (const load of loads.warming) await measurePostgres(pool, load)
+  for (const load of loads.measured) {
+    const measured = await measurePostgres(pool, load)
+    rows.push({ what: `postgres ${load.name}`, unit: '/s', inFlight: load.inFlight, ...measured })
+  }
+  return rows
 }
