@@ -72,8 +72,14 @@ export function programsOf(
     const table = /^(OpenRead|OpenWrite|ReopenIdx)$/.test(String(opcode))
       ? (tables.get(p3 === 1n ? -Number(p2) : Number(p2)) ?? 'sqlite_schema')
       : undefined
-    const numbers = { at: Number(at), p1: Number(p1), p2: Number(p2) }
-    programs.at(-1)?.push({ ...numbers, opcode: String(opcode), p4: String(p4), table })
+    programs.at(-1)?.push({
+      at: Number(at),
+      opcode: String(opcode),
+      p1: Number(p1),
+      p2: Number(p2),
+      p4: String(p4),
+      table,
+    })
   }
   return programs
 }

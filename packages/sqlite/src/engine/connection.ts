@@ -14,6 +14,7 @@ import {
 import { codeOf, refusal, SqlError } from './errors.ts'
 import { Functions } from './functions.ts'
 import { readMetadata } from './notes.ts'
+import { padLists } from './padded-lists.ts'
 import {
   findRowidTriggerTables,
   largestRowid,
@@ -23,6 +24,7 @@ import {
   withRowidTriggers,
 } from './rowids.ts'
 import { memoized, type Parsed, parse, typedResultMark, withCountedRecursion } from './sql-text.ts'
+import { StatementCache } from './statement-memory.ts'
 import { checkTemporaryObjects, dropTemporaryObjects } from './temporary.ts'
 import { badValue, isPlainObject, type PackedTable, type SqlValue, tooLarge } from './values.ts'
 
@@ -41,6 +43,9 @@ export interface Statement extends Parsed, Effects {
 /** The limits of one statement of a write. They count rows, not time, so all servers agree. */
 const recursionRowsMax = 1_000_000
 const nestedRowsMax = 100_000_000
+
+/** Padding must not take a query beyond SQLite's default limit for parameters. */
+const paddedParametersMax = 32_766
 
 const statisticsTablesQuery = "SELECT 1 FROM sqlite_schema WHERE name GLOB 'sqlite_stat[1-4]'"
 const definitionsQuery = `SELECT type, lower(name), lower(tbl_name), sql FROM sqlite_schema
@@ -94,8 +99,8 @@ export class Connection {
   hasTemporaryObjects = false
   readonly path: string
   readonly #internalStatements = new Map<string, Prepared>()
-  readonly #queries = new Map<string, Statement>()
-  readonly #writes = new Map<string, Statement>()
+  readonly #queries = new StatementCache<Statement>()
+  readonly #writes = new StatementCache<Statement>()
   /** The table for each root page of a table or an index; null until it is needed. */
   #tablesByRootPage: Map<number, string> | null = null
   #hasStatistics: boolean | null = null
@@ -171,7 +176,11 @@ export class Connection {
   /** Prepares a read-only query. Unlike a write, it may use features specific to this server. */
   query(sql: string, isBounded = false): Statement {
     const key = isBounded ? `/**/${sql}` : sql
-    return typedIfMarked(sql, this.#queries.get(key) ?? this.#prepareQuery(key, isBounded))
+    const statement =
+      this.#queries.get(key) ??
+      this.#paddedQuery(key, isBounded) ??
+      this.#prepareQuery(key, isBounded)
+    return typedIfMarked(sql, statement)
   }
 
   /** Prepares a statement of a log entry. */
@@ -195,7 +204,7 @@ export class Connection {
     }
     // A PRAGMA acts when it is prepared, so each use must prepare it.
     if (parsed.verb === 'pragma' || parsed.createsTemporary) return statement
-    return memoized(this.#writes, sql, () => statement)
+    return this.#writes.add(sql, statement)
   }
 
   /** Runs a statement and returns its rows. `rowsMax` must be 0, 1 or Infinity. */
@@ -205,8 +214,16 @@ export class Connection {
     bytesMax: number,
     rowsMax: number = Infinity,
   ): PackedTable {
-    const { prepared, verb } = statement
     const values = valuesOf(statement, params)
+    try {
+      return this.#run(statement, values, bytesMax, rowsMax)
+    } finally {
+      statement.prepared.release(values)
+    }
+  }
+
+  #run(statement: Statement, values: SqlValue[], bytesMax: number, rowsMax: number): PackedTable {
+    const { prepared, verb } = statement
     this.functions.stored = statement.storedFunctions
     if (statement.isRead) {
       return [columnsOf(statement), rowsOf(statement, values, bytesMax, rowsMax), 0, 0]
@@ -250,10 +267,21 @@ export class Connection {
     this.functions.close()
   }
 
+  /** Returns a statement that lists of similar lengths share; null if the query needs its own. */
+  #paddedQuery(original: string, isBounded: boolean): Statement | null {
+    const padded = padLists(original)
+    if (padded === null || padded.slots.length > paddedParametersMax) return null
+    const { sql, slots, positions } = padded
+    const shared = this.#queries.get(sql) ?? this.#prepareQuery(sql, isBounded)
+    // A column without an alias is named by its SQL, which would show the padding.
+    const isVisible = shared.prepared.columns.some((name) => name.includes('?'))
+    return isVisible || shared.verb === 'explain' ? null : { ...shared, slots, positions }
+  }
+
   #prepareQuery(sql: string, isBounded: boolean): Statement {
     const parsed = parse(sql)
     if (!parsed.isRead) throw refusal('a write', 'this request is a query')
-    return memoized(this.#queries, sql, () => this.#prepare(parsed, isBounded, checkQuery))
+    return this.#queries.add(sql, this.#prepare(parsed, isBounded, checkQuery))
   }
 
   #prepare(parsed: Parsed, isBounded: boolean, check?: (steps: Instruction[]) => void): Statement {
@@ -285,12 +313,13 @@ export class Connection {
       programs = programsOf(this.driver, sql, slots.length, this.#tablesByRootPage)
       effects = readEffects(programs)
     }
+    const instructions = programs.reduce((sum, { length }) => sum + length, 0)
     const changes = rowChangingVerbs.includes(verb)
     return {
       ...statement,
       ...effects,
       isQuick: effects.isQuick && (changes || parsed.isRead),
-      prepared: this.driver.prepare(sql),
+      prepared: this.driver.prepare(sql, instructions),
       rowidChecks: changes ? this.#rowidChecks(effects) : [],
       rowidTriggerTables: changes && this.isRevision2 ? findRowidTriggerTables(programs) : [],
     }

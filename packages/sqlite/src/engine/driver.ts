@@ -1,6 +1,7 @@
 /** The two bindings of SQLite behind one interface: node:sqlite and better-sqlite3. */
 import { createRequire } from 'node:module'
 import { KontikiError } from 'kontiki/internal/base/errors.js'
+import { estimateBytes, reportMemory } from './statement-memory.ts'
 import type { SqlValue } from './values.ts'
 
 /** A binding of SQLite for Node.js. */
@@ -11,14 +12,19 @@ export interface Prepared {
   readonly columns: readonly string[]
   /** The declared type of each column; '' for an expression. */
   readonly types: readonly string[]
+  /** The estimated memory of the statement in SQLite. */
+  readonly bytes: number
   run(...values: SqlValue[]): { changes: number | bigint; lastInsertRowid: number | bigint }
   get(...values: SqlValue[]): SqlValue[] | undefined
   all(...values: SqlValue[]): SqlValue[][]
   iterate(...values: SqlValue[]): Iterable<SqlValue[]>
+  /** Frees the driver's copy of the values of a finished run, if they are large. */
+  release(values: readonly SqlValue[]): void
 }
 
 export interface Driver {
-  prepare(sql: string): Prepared
+  /** `instructions` is the length of the bytecode, if known, for the estimate of the memory. */
+  prepare(sql: string, instructions?: number): Prepared
   exec(sql: string): void
   /** Defines or replaces a function, with any number of arguments. */
   define(name: string, deterministic: boolean, call: (...values: SqlValue[]) => SqlValue): void
@@ -28,7 +34,7 @@ export interface Driver {
   close(): void
 }
 
-interface NativeStatement extends Omit<Prepared, 'columns' | 'types'> {
+interface NativeStatement extends Omit<Prepared, 'columns' | 'types' | 'bytes' | 'release'> {
   columns(): { name: string; type: string | null }[]
   // Only in node:sqlite:
   setReadBigInts(on: true): void
@@ -107,36 +113,70 @@ function openFile(Database: Binding, path: string): NativeDatabase {
   }
 }
 
+type StatementCalls = Pick<Prepared, 'run' | 'get' | 'all' | 'iterate' | 'release'>
+
+function callsOfInstalled(statement: NativeStatement): StatementCalls {
+  statement.safeIntegers()
+  if (statement.reader) statement.raw()
+  return {
+    run: statement.run.bind(statement),
+    get: statement.get.bind(statement),
+    all: statement.all.bind(statement),
+    iterate: statement.iterate.bind(statement),
+    release: () => {},
+  }
+}
+
+function callsOfBuiltIn(statement: NativeStatement): StatementCalls {
+  statement.setReadBigInts(true)
+  statement.setReturnArrays(true)
+  return {
+    run: statement.run.bind(statement),
+    get: statement.get.bind(statement),
+    all: statement.all.bind(statement),
+    iterate: (...values) => iterateBuiltIn(statement, values),
+    release: (values) => releaseValues(statement, values),
+  }
+}
+
+function* iterateBuiltIn(statement: NativeStatement, values: SqlValue[]): Generator<SqlValue[]> {
+  const rows = statement.iterate(...values) as IterableIterator<SqlValue[]>
+  try {
+    yield* rows
+  } finally {
+    // Close the iterator, or node:sqlite would repeat an error at the statement's next use.
+    rows.return?.()
+  }
+}
+
+/** A statement may keep strings and blobs of this total length after it has run. */
+const keptValuesLengthMax = 8192
+
+/** Frees large values, of which node:sqlite keeps a copy until the statement's next use. */
+function releaseValues(statement: NativeStatement, values: readonly SqlValue[]): void {
+  let length = 0
+  for (const value of values) {
+    if (typeof value === 'string' || typeof value === 'object') length += value?.length ?? 0
+  }
+  // This clears the bindings. The statement does not run, since no row is requested.
+  if (length > keptValuesLengthMax) statement.iterate()
+}
+
 /** Opens a database file. Without `name`, uses node:sqlite if this version of Node has it. */
 export function openDriver(path: string, name?: DriverName): Driver {
   const own = name === 'better-sqlite3' ? null : builtInBinding()
   const db = openFile(own ?? installedBinding(name), path)
   return {
-    prepare(sql) {
+    prepare(sql, instructions = 0) {
       const statement = db.prepare(sql)
       const names = statement.reader === false ? [] : statement.columns()
-      if (own === null) {
-        statement.safeIntegers()
-        if (statement.reader) statement.raw()
-      } else {
-        statement.setReadBigInts(true)
-        statement.setReturnArrays(true)
-      }
+      const bytes = estimateBytes(sql, names.length, instructions)
+      reportMemory(statement, bytes)
       return {
         columns: names.map(({ name }) => name),
         types: names.map(({ type }) => type ?? ''),
-        run: statement.run.bind(statement),
-        get: statement.get.bind(statement),
-        all: statement.all.bind(statement),
-        *iterate(...values) {
-          const rows = statement.iterate(...values) as IterableIterator<SqlValue[]>
-          try {
-            yield* rows
-          } finally {
-            // Close the iterator, or node:sqlite would repeat an error at the statement's next use.
-            rows.return?.()
-          }
-        },
+        bytes,
+        ...(own === null ? callsOfInstalled(statement) : callsOfBuiltIn(statement)),
       }
     },
     exec: (sql) => void db.exec(sql),

@@ -246,7 +246,9 @@ function withoutRootPages(sql: string, [first, second]: readonly Token[]): strin
 
 /** Whether a statement is a query. The text of a bulk insert is not read, which would take long. */
 export function isRead(text: string): boolean {
-  return !/^\s*(insert|replace|update|delete)\b/i.test(text) && parse(text, 'query', true).isRead
+  if (/^\s*(insert|replace|update|delete)\b/i.test(text)) return false
+  // Shorten the lists of parameters, which can be most of the text.
+  return parse(text.replace(/\?(?:, ?\?)+/g, '?'), 'query', true).isRead
 }
 
 export function isTemporaryDefinition(sql: string): boolean {
