@@ -168,8 +168,8 @@ export class Endurance {
 }
 
 function logBytesOf(dataDir: string): number {
-  const folder = join(dataDir, 'log')
-  return readdirSync(folder)
-    .map((name) => statSync(join(folder, name), { throwIfNoEntry: false })?.size ?? 0)
+  return readdirSync(dataDir)
+    .filter((name) => name.endsWith('.log'))
+    .map((name) => statSync(join(dataDir, name), { throwIfNoEntry: false })?.size ?? 0)
     .reduce((sum, bytes) => sum + bytes, 0)
 }
