@@ -153,20 +153,6 @@ test('a cancelled attempt commits nothing under a later claim that is replaced',
   expect([await eve.get('made/1'), events.slice(-3)]).toEqual([null, ['2 ends', ...runsOf(3)]])
 })
 
-test('a job that is replaced while the answer to its hand-off is lost runs', async () => {
-  const { cluster, ada, eve, queue } = open()
-  const events = record([eve])
-  await cluster.run(1500)
-  intercept(0, async (send) => {
-    await send()
-    await ada.queue('q').add(2, page)
-    throw timeout
-  })
-  await expect(queue.add(1, page)).rejects.toThrow('no answer')
-  await cluster.run(3000)
-  expect(events).toEqual(runsOf(2))
-})
-
 test('an attempt ends although an edit precedes each transaction of its worker', async () => {
   const { cluster, ada, eve, queue } = open()
   const events = record([ada], { concurrency: 1 })

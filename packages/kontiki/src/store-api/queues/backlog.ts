@@ -3,16 +3,16 @@
  * that the worker claims next. That choice affects only the speed and the order of jobs: the
  * transaction of a claim decides which worker gets a job.
  */
-import { bytesEqual, commonLength, latin1Decode, latin1Encode } from '../../base/bytes.ts'
+import { bytesEqual, commonLength } from '../../base/bytes.ts'
 import { KontikiError } from '../../base/errors.ts'
-import { type Condition, type KeyValue, keysWithPrefix } from '../../store/index.ts'
+import { type KeyValue, keysWithPrefix } from '../../store/index.ts'
 import { textOf } from '../connection/connection.ts'
 import { StoreError } from '../connection/errors.ts'
 import { withRetry } from '../connection/retry.ts'
 import type { QueueAccess } from './jobs.ts'
-import { type Candidate, hashOf, Lane, pageSize } from './lane.ts'
-import { cleanStop, isDelayedLane, lanes, type Place } from './layout.ts'
-import { absent, readPage, writtenAt } from './requests.ts'
+import { type Candidate, Lane, pageSize } from './lane.ts'
+import { cleanStop, isDelayedLane, lanes } from './layout.ts'
+import { readPage } from './requests.ts'
 
 /** The bounds of one delay unit. A worker waits some units before it claims another's job. */
 const delayUnitRangeMs = { min: 5, max: 100 }
@@ -25,9 +25,6 @@ const sleepMsMax = 500
 
 /** When three successors of a lost worker look for its jobs, and when the others check. */
 const recoveryMs = { successors: [0, 1000, 30_000], others: 60_000 }
-
-/** A watch is assumed to have reported the jobs that were added this many microseconds ago. */
-const watchLagMax = 2_000_000
 
 export interface BacklogListener {
   /** Called when `take` may return a job. */
@@ -48,8 +45,6 @@ export class Backlog {
   readonly #lanePrefix: Uint8Array
   /** Empty while the queue is paused. */
   #lanes: readonly Lane[] = []
-  /** The revision of this worker's own key. */
-  #keyRevision = 0
   /** The names of all workers, sorted. */
   #workers: readonly string[] = []
   /** How many delay units a worker waits for a job, by its distance from the assigned worker. */
@@ -74,35 +69,6 @@ export class Backlog {
       this.#lanes = []
       this.#wakeTimer?.cancel()
     }
-  }
-
-  /** Whether the job with this waiting key is assigned to this worker. */
-  isAssigned(key: Uint8Array): boolean {
-    return this.#claimDelayMs({ hash: hashOf(key) }, this.#workers.indexOf(this.#worker)) === 0
-  }
-
-  /**
-   * Returns the conditions under which a new job may start without waiting; null if it must wait.
-   * They cover the jobs that the watch may not have reported yet, but not the whole lanes, whose
-   * deleted keys would be scanned.
-   */
-  conditionsToSkip({ lane: own, time }: Place): Condition[] | null {
-    if (this.#lanes.length === 0 || isDelayedLane(own)) return null
-    const { connection, keys } = this.#queue
-    const ahead = this.#lanes.slice(0, own + 1)
-    const now = connection.runtime.wallClock()
-    const hasDueJob = ({ mayHaveUnreadJobs, candidates }: Lane): boolean => {
-      return mayHaveUnreadJobs || (candidates[0]?.dueMs ?? Infinity) <= now
-    }
-    if (ahead.some(hasDueJob)) return null
-    const areEmpty = ahead.flatMap(({ lastAddedKey }, lane) => {
-      if (isDelayedLane(lane)) return []
-      const recent = latin1Decode(keys.waiting({ lane, time: Math.max(0, time - watchLagMax) }, ''))
-      const first = latin1Encode(lastAddedKey > recent ? lastAddedKey : recent)
-      return { ...absent(first), keys: { ...keysWithPrefix(keys.lane(lane)), first } }
-    })
-    const isCurrent = writtenAt(keys.of('workers', this.#worker), this.#keyRevision)
-    return [isCurrent, absent(keys.paused), ...areEmpty]
   }
 
   recordClaimTime(ms: number): void {
@@ -162,7 +128,7 @@ export class Backlog {
    * so each job is assigned to one worker by its hash. The others wait, and the number of workers
    * that may claim the job doubles with each delay unit.
    */
-  #claimDelayMs({ hash }: Pick<Candidate, 'hash'>, rank: number): number {
+  #claimDelayMs({ hash }: Candidate, rank: number): number {
     const turns = this.#delaysByDistance[(hash + rank) % this.#delaysByDistance.length] as number
     return turns * Math.min(delayUnitRangeMs.min + 2 * this.#averageClaimMs, delayUnitRangeMs.max)
   }
@@ -191,9 +157,7 @@ export class Backlog {
       entries.push(...page.entries)
     }
     for (const entry of entries) this.#checkLayout(entry)
-    const workers = new Map(entries.filter(isWorker).map((one) => [nameOf(one.key), one]))
-    this.#keyRevision = workers.get(this.#worker)?.modRevision ?? 0
-    this.#setWorkers([...workers.keys()])
+    this.#setWorkers(entries.filter(isWorker).map(({ key }) => nameOf(key)))
     this.#setPaused(entries.some(({ key }) => bytesEqual(key, keys.paused)))
     this.#listener.workerEnded(this.#workers)
     const watched = keysWithPrefix(keys.watched)
@@ -226,16 +190,13 @@ export class Backlog {
     this.#refillLane(lane)
   }
 
-  #applyToWorker(name: string, { createRevision, modRevision, value }: KeyValue): void {
+  #applyToWorker(name: string, { createRevision, value }: KeyValue): void {
     const others = this.#workers.filter((one) => one !== name)
     const isLost = createRevision === 0 && this.#workers.includes(name)
     const hasLeft = createRevision === 0 || bytesEqual(value, cleanStop)
     this.#setWorkers(hasLeft ? others : [...others, name])
     if (isLost) this.#recoverAfter(name).catch(this.#listener.failed)
-    else if (name === this.#worker) {
-      this.#keyRevision = modRevision
-      this.#listener.cancelled(value)
-    }
+    else if (name === this.#worker) this.#listener.cancelled(value)
   }
 
   /**

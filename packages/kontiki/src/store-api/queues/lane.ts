@@ -26,16 +26,9 @@ export interface Candidate {
   skippedAtMs: number | null
 }
 
-/** Returns the hash of a waiting key; see `Candidate.hash`. */
-export function hashOf(key: Uint8Array): number {
-  return crc32(key, 0) >>> 2
-}
-
 export class Lane {
   /** The cached waiting jobs, in the order of their keys. */
   readonly candidates: Candidate[] = []
-  /** The key of the last job whose arrival the watch has reported, as a Latin-1 string. */
-  lastAddedKey = ''
   readonly #keys: QueueKeys
   /** The last key that the cache covers; null if it covers the whole lane. */
   #lastCoveredKey: string | null = ''
@@ -76,7 +69,6 @@ export class Lane {
   apply(change: KeyValue): void {
     const { candidates } = this
     const key = latin1Decode(change.key)
-    if (change.createRevision !== 0) this.lastAddedKey = key
     if (this.#lastCoveredKey !== null && key > this.#lastCoveredKey) {
       this.#missedChanges?.push({ ...change, key: latin1Encode(key) })
       return
@@ -93,7 +85,7 @@ export class Lane {
   #candidateOf({ key, modRevision }: KeyValue): Candidate {
     const { lane, time, id } = this.#keys.parseWaiting(key)
     const dueMs = isDelayedLane(lane) ? time / 1000 : -Infinity
-    const hash = hashOf(key)
+    const hash = crc32(key, 0) >>> 2
     return { key: latin1Decode(key), revision: modRevision, id, dueMs, hash, skippedAtMs: null }
   }
 }

@@ -20,7 +20,7 @@ import {
   quoted,
   withAnySignal,
 } from '../../library/index.ts'
-import type { Operation } from '../../store/index.ts'
+import type { Operation, TransactionRequest } from '../../store/index.ts'
 import type { StoreConnection } from '../connection/connection.ts'
 import { waitForChange } from '../connection/retry.ts'
 import type { StoreOperation, TransactionParts } from '../keys/keyspace.ts'
@@ -48,16 +48,7 @@ import {
   replaceJob,
   type Send,
 } from './replacing.ts'
-import {
-  absent,
-  asTransaction,
-  present,
-  put,
-  remove,
-  sizeOf,
-  type TransactionResult,
-  when,
-} from './requests.ts'
+import { absent, asTransaction, present, put, remove, sizeOf, when } from './requests.ts'
 import {
   checkChanges,
   checkChoice,
@@ -73,7 +64,6 @@ import {
   type WorkSettings,
   workerConfigOf,
 } from './settings.ts'
-import type { Shift } from './shift.ts'
 import { StoreSpace } from './space.ts'
 import { createErrorReporter, work } from './worker.ts'
 
@@ -88,7 +78,6 @@ export class QueueContext<Value> {
   readonly connection: StoreConnection
   readonly parts: TransactionParts<Value>
   readonly space: StoreSpace
-  readonly shifts: Map<Shift, string> = new Map()
   readonly replacements: ReplacementOrder = new ReplacementOrder()
   #lastTime = 0
 
@@ -158,7 +147,8 @@ export class Queue<Input = unknown, Result = unknown, Value = unknown> {
         const left = hasWaited ? { ...given, ...deadline.settings } : given
         return parts.send(command, left).then(asTransaction)
       }
-      const addNew = this.#adderOf(job, settings, send)
+      const addition = this.#additionOf(job, settings)
+      const addNew = () => send(addition)
       const bytes = job.stored.length + sizeOf(job.changes)
       if (!settings.replace)
         return { id, added: (await space.admit(bytes, deadline, addNew)).succeeded }
@@ -220,7 +210,6 @@ export class Queue<Input = unknown, Result = unknown, Value = unknown> {
     const worker = {
       ...this.#access,
       space: this.#context.space,
-      shifts: this.#context.shifts,
       send: this.#context.parts.send,
       retention: this.#retention,
       rules: workerConfigOf(settings),
@@ -431,8 +420,8 @@ export class Queue<Input = unknown, Result = unknown, Value = unknown> {
     }
   }
 
-  /** Returns the function that adds a job if its id is free. An idle local worker claims it too. */
-  #adderOf(job: EncodedJob, { id, replace, session }: JobSettings<Value>, send: Send) {
+  /** Returns the transaction that adds a job if its id is free. */
+  #additionOf(job: EncodedJob, { id, replace }: JobSettings<Value>): TransactionRequest {
     const { keys } = this.#access
     const record = keys.of('jobs', job.id)
     const [conditions, changes] = [[...job.conditions], [...job.changes]]
@@ -444,18 +433,8 @@ export class Queue<Input = unknown, Result = unknown, Value = unknown> {
       else conditions.push(absent(keys.of('done', id)))
     }
     const waiting = keys.waiting(job.place, job.id)
-    const sendWith = (entry: Operation): Promise<TransactionResult> => {
-      const operations = [put(record, job.stored), entry, ...changes]
-      return send(when(conditions, operations, replace ? readsOfJob(keys, job.id) : []))
-    }
-    return (): Promise<TransactionResult> => {
-      // Without a session, a duplicate of the request could restore a claim that has ended.
-      for (const [shift, name] of session === false ? [] : this.#context.shifts) {
-        const sent = name === keys.name && shift.addAndClaim(job, waiting, sendWith)
-        if (sent) return sent
-      }
-      return sendWith(put(waiting, noBytes))
-    }
+    const operations = [put(record, job.stored), put(waiting, noBytes), ...changes]
+    return when(conditions, operations, replace ? readsOfJob(keys, job.id) : [])
   }
 
   #encodeChanges(option: string, changes: unknown): Operation[] {

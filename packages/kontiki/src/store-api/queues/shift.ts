@@ -4,8 +4,6 @@
  * only while the worker's leased key exists, so a worker that was paused too long changes nothing.
  */
 
-import { AsyncResource } from 'node:async_hooks'
-import { setImmediate as nextTurn } from 'node:timers/promises'
 import { latin1Encode, noBytes } from '../../base/bytes.ts'
 import { KontikiError } from '../../base/errors.ts'
 import { onAbort, waitAtMost, withAnySignal } from '../../library/index.ts'
@@ -29,7 +27,6 @@ import {
   workerOfClaim,
 } from './layout.ts'
 import { recoverJobs } from './recovery.ts'
-import type { EncodedJob } from './replacing.ts'
 import {
   absent,
   asTransaction,
@@ -52,12 +49,9 @@ const handlerStopMs = 3000
 /** How long a stopping worker waits for the transactions that store its last outcomes. */
 const outcomesTimeoutMs = 1500
 
-/** An `add` with more conditions has no room for a claim within the limits of a transaction. */
-const handOffConditionsMax = 100
-
 /** The claim of one job, from the time at which it is sent until its handler has ended. */
 interface Claim {
-  readonly candidate: Pick<Candidate, 'id' | 'key' | 'revision'>
+  readonly candidate: Candidate
   readonly value: Uint8Array
   readonly attempt: Attempt
 }
@@ -91,8 +85,6 @@ export class Shift {
   #backlog: Backlog | null = null
   #claimCount = 0
   #unfinishedRecoveries = 0
-  /** Handlers run in the async context of `work`, even if a call of `add` starts their slot. */
-  readonly #asyncContext = new AsyncResource('kontiki.work')
 
   constructor(worker: Worker, lease: Lease, stopped: AbortSignal) {
     this.#worker = worker
@@ -142,44 +134,6 @@ export class Shift {
     this.#worker.connection.propose(putOf(this.#workerKey, state, null)).catch(() => {})
   }
 
-  /**
-   * Adds a job and claims it in one transaction, if this worker can start it now; otherwise returns
-   * null. A worker that runs other jobs takes only its share. `send` adds the job, with the given
-   * operation in place of the put of its `waiting` key, which is the second one.
-   */
-  addAndClaim(
-    { id, place, stored, conditions: given }: EncodedJob,
-    waiting: Uint8Array,
-    send: (entry: Operation) => Promise<TransactionResult>,
-  ): Promise<TransactionResult> | null {
-    const { connection, keys } = this.#worker
-    if (this.#freeSlots === 0 || !this.#lease.isValid) return null
-    if (this.#runningSlots.size > 0 && !this.#backlog?.isAssigned(waiting)) return null
-    const conditions = this.#backlog?.conditionsToSkip(place)
-    if (!conditions || given.length > handOffConditionsMax) return null
-    const value = encodeClaim(this.#workerName, ++this.#claimCount)
-    const running = keys.of('running', id)
-    const sent = send(when(conditions, [put(running, value)], [put(waiting, noBytes)]))
-    const claim = this.#openClaim({ id, key: '', revision: 0 }, value)
-    const answered = async ({ succeeded, results: [, entry], revision }: TransactionResult) => {
-      if (!(succeeded && entry && asTransaction(entry).succeeded)) return null
-      // The caller of `add` gets the id before the handler starts, even if it must wait a turn.
-      if (connection.runtime.pace) await nextTurn().then(nextTurn)
-      else await connection.sleep(0, this.#endController.signal)
-      return { stored, revision }
-    }
-    const failed = async (error: unknown): Promise<Grant> => {
-      if (error instanceof KontikiError && error.outcome === 'notApplied') return null
-      // The add may still be applied. Once the worker's key has changed, it can claim nothing.
-      const fence = putOf(this.#workerKey, noBytes, null)
-      const read = when([hasValue(running, value)], [get(keys.of('jobs', id))])
-      const result = await this.#groups.send(() => [fence, read])
-      return grantOf(result) ?? (await this.#endIfReplaced(id, value))
-    }
-    this.#asyncContext.runInAsyncScope(() => this.#startSlot(claim, sent.then(answered, failed)))
-    return sent
-  }
-
   async #claimJobs(signal: AbortSignal): Promise<void> {
     const registration = putOf(this.#workerKey, noBytes, this.#lease.id)
     await this.#worker.connection.propose(registration, { signal })
@@ -199,10 +153,8 @@ export class Shift {
       failed,
     })
     this.#backlog = backlog
-    this.#worker.shifts.set(this, this.#worker.keys.name)
     onAbort(signal, () => {
       this.#backlog = null
-      this.#worker.shifts.delete(this)
     })
     await untilAborted(signal, backlog.follow().catch(failed))
     throw signal.reason
@@ -222,12 +174,12 @@ export class Shift {
     while (this.#freeSlots > 0) {
       const claim = this.#nextClaim(this.#freeSlots)
       if (claim === null) return
-      this.#startSlot(claim, this.#finishAndClaim(null, claim))
+      this.#startSlot(claim)
     }
   }
 
-  #startSlot(claim: Claim, granted: Promise<Grant>): void {
-    const slot: Promise<void> = this.#runSlot(claim, granted)
+  #startSlot(claim: Claim): void {
+    const slot: Promise<void> = this.#runSlot(claim)
       .catch((error) => this.#abortShift(error))
       .then(() => {
         this.#runningSlots.delete(slot)
@@ -239,10 +191,7 @@ export class Shift {
   #nextClaim(freeSlots: number, ending?: PendingOutcome | null): Claim | null {
     const candidate = this.#backlog?.take(freeSlots, ending?.job.id, ending?.operation.isPostponed)
     if (!candidate) return null
-    return this.#openClaim(candidate, encodeClaim(this.#workerName, ++this.#claimCount))
-  }
-
-  #openClaim(candidate: Claim['candidate'], value: Uint8Array): Claim {
+    const value = encodeClaim(this.#workerName, ++this.#claimCount)
     const claim = { candidate, value, attempt: new Attempt(this.#lease, this.#stopSignal) }
     this.#claims.add(claim)
     this.#storedClaims.add(value)
@@ -250,9 +199,9 @@ export class Shift {
   }
 
   /** Runs jobs in one slot, until none is due. */
-  async #runSlot(first: Claim, firstGrant: Promise<Grant>): Promise<void> {
+  async #runSlot(first: Claim): Promise<void> {
     let claim: Claim | null = first
-    let granted = await firstGrant
+    let granted = await this.#finishAndClaim(null, first)
     for (;;) {
       if (claim !== null && granted === null) this.#storedClaims.delete(claim.value)
       const ending: PendingOutcome | null =
@@ -329,7 +278,6 @@ export class Shift {
     )
     const next = grantOf(await this.#groups.send(() => [end]))
     if (next) await this.#groups.send(() => [this.#endings.returned({ id, claim, ...next })])
-    return null
   }
 
   /** Returns the transaction that claims and reads a job. A retry succeeds if the first try did. */

@@ -27,8 +27,6 @@ export interface Worker extends QueueAccess {
   readonly space: StoreSpace
   /** Sends a transaction. Leases replace its expiries until those are active in the cluster. */
   readonly send: TransactionParts<unknown>['send']
-  /** The shifts of all workers of this store object that are claiming jobs, and their queues. */
-  readonly shifts: Map<Shift, string>
   readonly retention: Retention
   readonly rules: WorkerConfig
   readonly handle: (input: unknown, run: JobRun) => unknown

@@ -1,38 +1,19 @@
-/** `add` claims its job for an idle worker of the same program. */
-import { AsyncLocalStorage } from 'node:async_hooks'
+/** A program that both adds and runs jobs shares them with the other workers. */
 import { KontikiError } from 'kontiki'
 import { StoreConnection } from 'kontiki/internal/store-api'
 import { expect, test, vi } from 'vitest'
 import { hang, jobsOf, none, open } from './queues.ts'
 
-test("one command starts a job, after add has resolved, in the worker's context", async () => {
-  const { cluster, queue } = open()
-  const [context, seen] = [new AsyncLocalStorage<string>(), [] as unknown[]]
-  const commands = vi.spyOn(StoreConnection.prototype, 'propose')
-  const sent = () => commands.mock.calls.filter(([{ kind }]) => kind === 'transaction').length
-  const handle = () => seen.push(context.getStore(), sent())
-  void context.run('worker', () => queue.work(handle))
-  await cluster.run(1500)
-  commands.mockClear()
-  await context.run('request', () => queue.add(1))
-  seen.push('added')
-  await cluster.run(500)
-  expect(seen).toEqual(['added', 'worker', 1])
-})
-
-test.each(['pause', 'high', 'normal'] as const)('a job waits behind an unseen %s', async (kind) => {
-  const { cluster, ada, queue } = open()
-  const commands = vi.spyOn(StoreConnection.prototype, 'propose')
-  await queue.resume()
-  const at = commands.mock.calls.findIndex(([{ kind }]) => kind === 'transaction')
-  const connection = commands.mock.contexts[at] as StoreConnection
-  vi.spyOn(connection, 'changes').mockImplementation(async function* () {
-    yield await hang()
+test('idle workers share the occasional jobs that one of them adds', async () => {
+  const { cluster, ada, bob, eve, queue } = open()
+  const handlers = [ada, bob, eve].map((store) => {
+    const handle = vi.fn()
+    void store.queue('q').work(handle)
+    return handle
   })
-  void queue.work(hang)
   await cluster.run(1500)
-  await (kind === 'pause' ? ada.queue('q').pause() : ada.queue('q').add(1, { priority: kind }))
-  expect((await queue.get((await queue.add(2)).id))?.state).toBe('waiting')
+  for (let count = 0; count < 60; count++) await queue.add(count).then(() => cluster.run(100))
+  for (const { mock } of handlers) expect(mock.calls.length).toBeGreaterThan(10)
 })
 
 test('other instances get their share of a burst', async () => {
