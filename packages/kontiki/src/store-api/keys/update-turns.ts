@@ -7,6 +7,12 @@
 import { createHash } from 'node:crypto'
 import type { StoreConnection } from '../connection/connection.ts'
 
+/** After conflicts for this long, a program requests priority for its key. */
+export const priorityAfterMs = 250
+
+/** The longest time that a call waits for another program that has priority. */
+export const yieldMaxMs = 1000
+
 /** The TTL of the lease that grants priority, so that a crashed program loses its priority. */
 const priorityTtlSeconds = 2
 

@@ -21,7 +21,7 @@ import {
 import { putOf, type StoreConnection, unexpected } from '../connection/connection.ts'
 import { StoreError } from '../connection/errors.ts'
 import { LastKnownLifetime, type PutLifetime } from './key-end.ts'
-import { UpdateTurns } from './update-turns.ts'
+import { priorityAfterMs, UpdateTurns, yieldMaxMs } from './update-turns.ts'
 
 /** One change of a key. Its functions are called again after each conflict. */
 export interface Update {
@@ -99,12 +99,6 @@ const timeoutGraceMs = 250
 
 /** The default timeout is rounded up to this step, as only equal timeouts can share a batch. */
 const timeoutStepMs = timeoutGraceMs / 2
-
-/** After conflicts for this long, a round requests priority for its key: see update-turns.ts. */
-const priorityAfterMs = 250
-
-/** The longest time that a round waits for another program that has priority. */
-const yieldMaxMs = 1000
 
 export class Updates {
   readonly #connection: StoreConnection

@@ -4,7 +4,7 @@
  */
 import { unescape as decodeName } from 'node:querystring'
 import { concatBytes, noBytes } from '../../base/bytes.ts'
-import type { OperationSettings, QuerySettings } from '../../library/index.ts'
+import { Deadline, type OperationSettings, type QuerySettings } from '../../library/index.ts'
 import {
   defaultRange,
   type KeyValue,
@@ -16,6 +16,7 @@ import {
 import { bytesOf, putOf, type StoreConnection, textOf } from '../connection/connection.ts'
 import { StoreError } from '../connection/errors.ts'
 import { queuesPrefix } from '../connection/internal-keys.ts'
+import { retryConflicts } from './conflicts.ts'
 import {
   decodeRecord,
   encodeRecord,
@@ -219,7 +220,8 @@ export async function cancelJob(
   settings?: OperationSettings,
 ): Promise<boolean> {
   const { connection, keys } = queue
-  for (;;) {
+  const deadline = Deadline.start(settings, connection.runtime, connection.conflictTimeoutMs)
+  return await retryConflicts(connection, keys.root + id, deadline, async () => {
     const { open, claim, failed } = await readKeys(queue, id, settings)
     const entry = open ?? failed
     if (entry === undefined) return false
@@ -235,6 +237,6 @@ export async function cancelJob(
       if (error instanceof StoreError && error.code === 'noSpace') return send(changes)
       throw error
     })
-    if (asTransaction(result).succeeded) return true
-  }
+    return asTransaction(result).succeeded ? true : 'conflict'
+  })
 }

@@ -154,7 +154,9 @@ export class Queue<Input = unknown, Result = unknown, Value = unknown> {
         return { id, added: (await space.admit(bytes, deadline, addNew)).succeeded }
       const isPlain = !(settings.if || settings.do || given.signal || given.timeoutMs)
       const added = await replacements.run(keys.root + job.id, isPlain, deadline, () => {
-        return space.admit(bytes, deadline, () => replaceJob(keys, job, addNew, send))
+        return space.admit(bytes, deadline, () =>
+          replaceJob(this.#access, job, deadline, addNew, send),
+        )
       })
       return { id, added }
     } catch (error) {

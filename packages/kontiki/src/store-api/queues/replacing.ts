@@ -5,7 +5,8 @@
 import { noBytes } from '../../base/bytes.ts'
 import type { Deadline } from '../../library/index.ts'
 import type { Condition, KeyValue, Operation, TransactionRequest } from '../../store/index.ts'
-import { abortHandler } from './jobs.ts'
+import { retryConflicts } from './conflicts.ts'
+import { abortHandler, type QueueAccess } from './jobs.ts'
 import {
   decodeRecord,
   encodeRecord,
@@ -50,27 +51,29 @@ export function readsOfJob(keys: QueueKeys, id: string): Operation[] {
  * Adds or replaces a job, and resolves with false if a condition of the caller does not hold.
  * `addNew` adds the job unless it is waiting or running, and otherwise returns `readsOfJob`.
  */
-export async function replaceJob(
-  keys: QueueKeys,
+export function replaceJob(
+  queue: QueueAccess,
   job: EncodedJob,
+  deadline: Deadline,
   addNew: () => Promise<TransactionResult>,
   send: Send,
 ): Promise<boolean> {
-  for (;;) {
-    const added = await addNew()
-    let [open, claim] = entriesOf(added)
-    if (open === undefined) return added.succeeded
-    while (open !== undefined) {
-      const conditions = stillAsRead(open, keys.of('running', job.id), claim)
-      const change = when(job.conditions, [
-        ...replacementOf(keys, job, open, claim),
-        ...job.changes,
-      ])
-      const result = await send(when(conditions, [change], readsOfJob(keys, job.id)))
-      if (result.succeeded) return result.results.every((one) => asTransaction(one).succeeded)
-      ;[open, claim] = entriesOf(result)
+  const { connection, keys } = queue
+  let entries: (KeyValue | undefined)[] = []
+  return retryConflicts(connection, keys.root + job.id, deadline, async () => {
+    if (entries[0] === undefined) {
+      const added = await addNew()
+      entries = entriesOf(added)
+      if (entries[0] === undefined) return added.succeeded
     }
-  }
+    const [open, claim] = entries
+    const conditions = stillAsRead(open, keys.of('running', job.id), claim)
+    const change = when(job.conditions, [...replacementOf(keys, job, open, claim), ...job.changes])
+    const result = await send(when(conditions, [change], readsOfJob(keys, job.id)))
+    if (result.succeeded) return result.results.every((one) => asTransaction(one).succeeded)
+    entries = entriesOf(result)
+    return 'conflict'
+  })
 }
 
 function entriesOf(result: TransactionResult): (KeyValue | undefined)[] {
