@@ -4,7 +4,13 @@
  */
 import { noBytes } from '../../base/bytes.ts'
 import type { Deadline } from '../../library/index.ts'
-import type { Condition, KeyValue, Operation, TransactionRequest } from '../../store/index.ts'
+import {
+  type Condition,
+  defaultRange,
+  type KeyValue,
+  type Operation,
+  type TransactionRequest,
+} from '../../store/index.ts'
 import { retryConflicts } from './conflicts.ts'
 import { abortHandler, type QueueAccess } from './jobs.ts'
 import {
@@ -59,7 +65,7 @@ export function replaceJob(
   send: Send,
 ): Promise<boolean> {
   const { connection, keys } = queue
-  let entries: (KeyValue | undefined)[] = []
+  let entries = guessEntries(queue, job.id)
   return retryConflicts(connection, keys.root + job.id, deadline, async () => {
     if (entries[0] === undefined) {
       const added = await addNew()
@@ -73,6 +79,13 @@ export function replaceJob(
     if (result.succeeded) return result.results.every((one) => asTransaction(one).succeeded)
     entries = entriesOf(result)
     return 'conflict'
+  })
+}
+
+/** Reads a job's record and claim from a member's own copy. The write's conditions check them. */
+function guessEntries({ connection, keys }: QueueAccess, id: string): (KeyValue | undefined)[] {
+  return [keys.of('jobs', id), keys.of('running', id)].map((key) => {
+    return connection.guess({ ...defaultRange, keys: { kind: 'key', key } })?.entries[0]
   })
 }
 

@@ -46,6 +46,9 @@ const jobOverheadBytes = 512
 /** The store's size is read again after `ageMsMax`, or after writes of `share` of the quota. */
 const statsRefresh = { ageMsMax: 1000, share: 1 / 256 }
 
+/** Below `shareMax` of the quota, a member reads the size from its own copy, without a round trip. */
+const staleRead = { shareMax: 0.5, timeoutMs: 200 }
+
 /** The advice in a refusal is cached this long, because it costs several queries per queue. */
 const adviceCacheMs = 5000
 
@@ -172,9 +175,28 @@ export class StoreSpace {
     return this.#pendingStatsRead
   }
 
+  /**
+   * Refreshes the size from the member's own copy, if the store is far from full. That copy may lag,
+   * so `#writtenBytes` keeps counting, and limits the writes until the next linearizable read.
+   */
+  async #refreshFromOwnCopy(): Promise<boolean> {
+    const connection = this.#connection
+    const isMember = connection.leaderContact === null
+    const isOld = connection.runtime.now() - this.#readAtMs > statsRefresh.ageMsMax
+    const wasRead = this.#readAtMs > -Infinity
+    if (!(isMember && wasRead && isOld && isFarFromFull(this.#stats))) return false
+    const settings = { consistency: 'stale', timeoutMs: staleRead.timeoutMs } as const
+    const stats = await connection.askQuietly({ kind: 'stats' }, settings).catch(() => null)
+    if (stats?.kind !== 'stats' || !isFarFromFull(stats)) return false
+    this.#stats = { ...stats, usedBytes: stats.bytes - stats.historyBytes }
+    this.#readAtMs = connection.runtime.now()
+    return true
+  }
+
   async #askForStats(): Promise<void> {
     // Wait for the last `add`, because a query could overtake it and miss a burst of new jobs.
     if (this.#isStaleFromWrites) await this.#lastAdd?.catch(() => {})
+    else if (await this.#refreshFromOwnCopy()) return
     const connection = this.#connection
     for (let pauses = 0; ; pauses++) {
       const stats = await connection.askQuietly({ kind: 'stats' })
@@ -186,4 +208,8 @@ export class StoreSpace {
     this.#readAtMs = connection.runtime.now()
     this.#writtenBytes = 0
   }
+}
+
+function isFarFromFull({ bytes, quotaBytes }: { bytes: number; quotaBytes: number }): boolean {
+  return bytes <= staleRead.shareMax * quotaBytes
 }
