@@ -12,6 +12,9 @@ import { StoreSpace } from './space.ts'
 /** The most jobs that `addAll` has in flight. */
 const pendingAddsMax = defineLimit('queue.pendingAddsMax', 256, 2)
 
+/** `addAll` also waits while this much is in flight, so that a slow link causes no timeout. */
+const pendingBytesMax = 512 * 1024
+
 /** A transaction takes no further job once it writes this much, so that it fits a small quota. */
 const sliceBytes = defineLimit('queue.sliceBytes', 16 * 1024, 1)
 
@@ -58,20 +61,35 @@ export class AddAllError extends KontikiError<'PARTLY_ADDED'> {
   }
 }
 
-/** Calls `add` for each job, in their order. After an error, it waits for the pending calls. */
+/**
+ * Calls `add` for each job, in their order. After an error, it waits for the pending calls. `add`
+ * passes the size of its job to `onEncoded` before it returns.
+ */
 export async function addEach<Job>(
   jobs: Iterable<Job> | AsyncIterable<Job>,
   deadline: Deadline,
-  add: (job: Job) => Promise<AddResult>,
+  add: (job: Job, onEncoded: (bytes: number) => void) => Promise<AddResult>,
 ): Promise<AddResult[]> {
   const calls: Promise<AddResult>[] = []
+  const pending: { readonly call: Promise<unknown>; readonly bytes: number }[] = []
+  let pendingBytes = 0
   let hasFailed = false
   const feed = async (fail: (error: unknown) => void): Promise<void> => {
     for await (const job of jobs) {
       if (hasFailed) return
-      calls.push(add(job))
-      calls.at(-1)?.catch(fail)
-      await calls.at(-pendingAddsMax())
+      let bytes = 0
+      const call = add(job, (size) => {
+        bytes = size
+      })
+      call.catch(fail)
+      calls.push(call)
+      pending.push({ call, bytes })
+      pendingBytes += bytes
+      while (pending.length >= pendingAddsMax() || pendingBytes >= pendingBytesMax) {
+        const oldest = pending.shift()
+        await oldest?.call
+        pendingBytes -= oldest?.bytes ?? 0
+      }
     }
   }
   try {

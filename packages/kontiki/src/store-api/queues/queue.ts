@@ -129,13 +129,22 @@ export class Queue<Input = unknown, Result = unknown, Value = unknown> {
     settings: JobSettings<Value> = {},
     ...excess: never[]
   ): Promise<{ id: string; added: boolean }> {
+    if (excess.length > 0) {
+      const error = new OptionError('add', 'takes an input and settings, and no name of the job')
+      throw withSubject(error, `add to the queue ${quoted(this.#access.keys.name)}`)
+    }
+    return await this.#add(input, settings)
+  }
+
+  async #add(
+    input: Input,
+    settings: JobSettings<Value>,
+    onEncoded?: (bytes: number) => void,
+  ): Promise<AddResult> {
     const { connection, parts, replacements, space } = this.#context
     const { keys } = this.#access
     let id: string | undefined
     try {
-      if (excess.length > 0) {
-        throw new OptionError('add', 'takes an input and settings, and no name of the job')
-      }
       checkNames('add', settings, addOptions)
       const deadline = Deadline.start(settings, connection.runtime, connection.timeoutMs)
       const job = this.#encodeJob(input, settings)
@@ -150,6 +159,7 @@ export class Queue<Input = unknown, Result = unknown, Value = unknown> {
       const addition = this.#additionOf(job, settings)
       const addNew = () => send(addition)
       const bytes = job.stored.length + sizeOf(job.changes)
+      onEncoded?.(bytes)
       if (!settings.replace)
         return { id, added: (await space.admit(bytes, deadline, addNew)).succeeded }
       const isPlain = !(settings.if || settings.do || given.signal || given.timeoutMs)
@@ -184,11 +194,11 @@ export class Queue<Input = unknown, Result = unknown, Value = unknown> {
       throw new OptionError('jobs', `${rule}; it is ${quoted(jobs)}`)
     }
     const deadline = Deadline.start({ signal: settings.signal }, this.#access.connection.runtime)
-    return await addEach(jobs, deadline, (job) => {
+    return await addEach(jobs, deadline, (job, onEncoded) => {
       if (!('input' in Object(job))) throw new OptionError('jobs', `${rule}; one is ${quoted(job)}`)
       const { input, ...own } = job
       checkNames('addAll', own, jobOptions)
-      return this.add(input, { ...own, ...settings })
+      return this.#add(input, { ...own, ...settings }, onEncoded)
     })
   }
 
