@@ -60,6 +60,8 @@ interface Queue {
   readonly calls: Set<Call>
   /** When the cluster last answered a write of this key. */
   answeredAtMs: number
+  /** The number of conflicts since an update of this key last succeeded. */
+  conflicts: number
   /** When to stop yielding to other programs: the first time a call has used half its timeout. */
   stopYieldingAtMs: number
 }
@@ -136,7 +138,7 @@ export class Updates {
         queue.calls.delete(call)
         call.round?.calls.delete(call)
         if (failure === undefined) resolve()
-        else reject(failure.error)
+        else reject(withConflictAdvice(failure.error, queue, startedAtMs, runtime.now()))
       }
       const context = new AsyncResource('kontiki.update')
       const call: Call = {
@@ -229,6 +231,7 @@ export class Updates {
     attempt ??= await this.#attempt(round, current.entries[0])
     while (attempt.kind === 'conflict' || attempt.kind === 'again') {
       if (attempt.kind === 'conflict') {
+        round.queue.conflicts += 1
         this.#requestPriority(round)
         await this.#yieldToOthers(round)
       }
@@ -371,13 +374,22 @@ export class Updates {
 }
 
 /** Settles a round's calls. Errors wait until now, as they may depend on an unwritten change. */
-function settleCalls({ calls }: UpdateRound, failures: ErrorsByCall): void {
+function settleCalls({ calls, queue }: UpdateRound, failures: ErrorsByCall): void {
+  queue.conflicts = 0
   for (const call of calls) call.settle(failures.get(call))
 }
 
 function emptyQueue(key: Uint8Array, name: string): Queue {
   const end = new LastKnownLifetime()
-  return { key, name, end, calls: new Set(), answeredAtMs: 0, stopYieldingAtMs: Infinity }
+  return {
+    key,
+    name,
+    end,
+    calls: new Set(),
+    answeredAtMs: 0,
+    conflicts: 0,
+    stopYieldingAtMs: Infinity,
+  }
 }
 
 /**
@@ -420,6 +432,23 @@ function abortCall(call: Call, { code, problem, cause }: AbortReason): void {
     : (['notApplied', 'had no effect'] as const)
   call.settle({ error: new KontikiError(code, outcome, `${problem} (${effect})`, cause) })
   if (round?.calls.size === 0) round.abandoned.abort()
+}
+
+/** Explains a timeout if conflicts, and not an outage, have taken most of the call's time. */
+function withConflictAdvice(
+  error: unknown,
+  queue: Queue,
+  startedAtMs: number,
+  nowMs: number,
+): unknown {
+  if (!(error instanceof KontikiError && error.code === 'TIMEOUT')) return error
+  if (queue.conflicts < 2 || queue.answeredAtMs < (startedAtMs + nowMs) / 2) return error
+  const effect = error.outcome === 'notApplied' ? 'had no effect' : 'may have taken effect'
+  const problem =
+    `it timed out after ${Math.round(nowMs - startedAtMs)} ms (${effect}), because other changes ` +
+    `of the key came first ${queue.conflicts} times. Only updates take turns: use update instead ` +
+    'of put or increment for all frequent writes of this key'
+  return new KontikiError('TIMEOUT', error.outcome, problem, error)
 }
 
 function nullIfLeaseEnded(error: unknown): null {
