@@ -6,6 +6,7 @@ import { noBytes } from '../../base/bytes.ts'
 import { quoted } from '../../library/index.ts'
 import type { Operation, TransactionRequest } from '../../store/index.ts'
 import { isA, type Outcome, PermanentError, RetryLater } from './attempt.ts'
+import { jobOf } from './jobs.ts'
 import {
   decodeRecord,
   delayedPlace,
@@ -84,7 +85,17 @@ export class JobEndings {
 
   /** Passes the error of a failed attempt to `onError`. */
   report({ id, stored }: ClaimedJob, error: unknown, isLast = false): void {
-    this.#worker.report(error, id, { attempt: (decodeRecord(stored)?.attempt ?? 0) + 1, isLast })
+    const { deletedJobs, keys, report, retention } = this.#worker
+    const record = decodeRecord(stored)
+    const attempt = (record?.attempt ?? 0) + 1
+    const call = () => report(error, id, { attempt, isLast, input: record?.input })
+    if (!isLast || retention.failed > 0) return void call()
+    const name = keys.root + id
+    const deleted = { ...jobOf(id, 'failed', stored), attempt, error: messageOf(error) }
+    deletedJobs.set(name, deleted)
+    void call().then(() => {
+      if (deletedJobs.get(name) === deleted) deletedJobs.delete(name)
+    })
   }
 
   /** Lets a job wait again as it is stored, without counting an attempt. */

@@ -80,7 +80,7 @@ export interface QueueAccess<Connection = StoreConnection> {
 /** Like `QueueAccess`, for functions that only read. */
 export type QueueReader = QueueAccess<StoreReader>
 
-function jobOf(id: string, state: JobState, value: Uint8Array): Job {
+export function jobOf(id: string, state: JobState, value: Uint8Array): Job {
   const record = decodeRecord(value) ?? { lane: 3, time: 0, attempt: 0, error: invalidRecord }
   const { lane, time, attempt, ...rest } = record
   const started = state === 'running' ? attempt + 1 : attempt

@@ -79,6 +79,8 @@ export class QueueContext<Value> {
   readonly parts: TransactionParts<Value>
   readonly space: StoreSpace
   readonly replacements: ReplacementOrder = new ReplacementOrder()
+  /** The failed jobs that the store does not keep. `get` finds them while their `onError` runs. */
+  readonly deletedJobs: Map<string, Job> = new Map()
   #lastTime = 0
 
   constructor(connection: StoreConnection, parts: TransactionParts<Value>) {
@@ -216,18 +218,19 @@ export class Queue<Input = unknown, Result = unknown, Value = unknown> {
    */
   work(
     handle: (input: Input, run: JobRun<Value>) => Result | Promise<Result>,
-    settings: WorkSettings = {},
+    settings: WorkSettings<Input> = {},
   ): Promise<void> {
     checkFunction('handle', handle ?? null)
     const worker = {
       ...this.#access,
       space: this.#context.space,
+      deletedJobs: this.#context.deletedJobs,
       send: this.#context.parts.send,
       retention: this.#retention,
       rules: workerConfigOf(settings),
       handle: handle as (input: unknown, run: JobRun) => unknown,
       encodeChanges: (changes: unknown) => this.#encodeChanges('changes', changes),
-      report: createErrorReporter(this.#access, settings.onError),
+      report: createErrorReporter(this.#access, settings.onError as WorkSettings['onError']),
     }
     const signals = [this.#access.connection.closed, settings.signal]
     return withAnySignal(signals, (stopped) => work(worker, stopped))
@@ -252,6 +255,7 @@ export class Queue<Input = unknown, Result = unknown, Value = unknown> {
     if (waitMs > 0 && this.#retention.done === 0) {
       throw new OptionError('wait', "needs a queue that keeps its results: set keep, such as '1m'")
     }
+    const deleted = this.#context.deletedJobs.get(keys.root + id) ?? null
     const late = new AbortController()
     const cancel =
       waitMs === 0 ? late.abort() : connection.runtime.after(waitMs, () => late.abort())
@@ -260,7 +264,7 @@ export class Queue<Input = unknown, Result = unknown, Value = unknown> {
       for (;;) {
         const { job, revision } = await readJob(this.#access, id, { signal })
         const isOpen = job?.state === 'waiting' || job?.state === 'running'
-        if (!isOpen || late.signal.aborted) return job as Job<Input, Result> | null
+        if (!isOpen || late.signal.aborted) return (job ?? deleted) as Job<Input, Result> | null
         await withAnySignal([signal, late.signal], (ended) => {
           return waitForChange(connection, record, revision, ended).catch((error) => {
             // The next read returns the job, or reports the abort.

@@ -29,7 +29,7 @@ export async function sendWithRetry(
       return asTransaction(await worker.send(command, noTimeout))
     } catch (error) {
       if (!isTransient(error)) throw error
-      if (error instanceof StoreError && ms === pauseMs.longest) worker.report(error)
+      if (error instanceof StoreError && ms === pauseMs.longest) void worker.report(error)
     }
     await worker.connection.sleep(ms, signal)
   }

@@ -43,15 +43,17 @@ export interface JobSettings<Value = unknown> extends ProposeSettings {
 }
 
 /** What `onError` of a worker receives about a failed attempt. */
-export type FailedAttempt = {
+export type FailedAttempt<Input = unknown> = {
   /** The number of the attempt, from 1. */
   readonly attempt: number
   /** Whether this report is the one with which the job has become `failed`. */
   readonly isLast: boolean
+  /** The input of the job. Undefined if its stored record is not valid. */
+  readonly input?: Input | undefined
 }
 
 /** Settings of `queue.work`. Times are seconds, or texts such as `500ms` and `5m`. */
-export interface WorkSettings {
+export interface WorkSettings<Input = unknown> {
   /** How many jobs this worker runs at a time. Default: 1. */
   readonly concurrency?: number | undefined
   /** How often a job may start. A crash counts, but a clean shutdown does not. Default: 5. */
@@ -70,10 +72,13 @@ export interface WorkSettings {
   /** Stops the worker. It finishes its running jobs, or returns them to the queue. */
   readonly signal?: AbortSignal | undefined
   /**
-   * Called with the error of each failed attempt, the id of its job, and `{ attempt, isLast }`. An
-   * error of the worker itself, such as a full store, has neither. Default: a process warning.
+   * Called with the error of each failed attempt, the id of its job, and
+   * `{ attempt, isLast, input }`. An error of the worker itself, such as a full store, has neither.
+   * Default: a process warning.
    */
-  readonly onError?: ((error: unknown, id?: string, failed?: FailedAttempt) => void) | undefined
+  readonly onError?:
+    | ((error: unknown, id?: string, failed?: FailedAttempt<Input>) => void)
+    | undefined
 }
 
 /** Settings of `queue.get`. */
@@ -166,7 +171,7 @@ export interface WorkerConfig {
   readonly graceMs: number
 }
 
-export function workerConfigOf(settings: WorkSettings): WorkerConfig {
+export function workerConfigOf<Input>(settings: WorkSettings<Input>): WorkerConfig {
   const times = ['backoff', 'ttl', 'timeLimit', 'grace']
   checkNames('work', settings, ['concurrency', 'attempts', ...times, 'signal', 'onError'])
   const { concurrency = 1, attempts = 5, backoff = 5, ttl = 10, timeLimit, grace = 0 } = settings

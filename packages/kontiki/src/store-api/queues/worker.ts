@@ -7,7 +7,7 @@ import { isTemporary, retryMs, withRetry } from '../connection/retry.ts'
 import type { TransactionParts } from '../keys/keyspace.ts'
 import type { JobRun } from './attempt.ts'
 import { messageOf } from './endings.ts'
-import type { QueueAccess } from './jobs.ts'
+import type { Job, QueueAccess } from './jobs.ts'
 import { isClosed } from './sending.ts'
 import type { FailedAttempt, Retention, WorkerConfig, WorkSettings } from './settings.ts'
 import { Shift } from './shift.ts'
@@ -27,13 +27,15 @@ export interface Worker extends QueueAccess {
   readonly space: StoreSpace
   /** Sends a transaction. Leases replace its expiries until those are active in the cluster. */
   readonly send: TransactionParts<unknown>['send']
+  /** See `QueueContext.deletedJobs`. */
+  readonly deletedJobs: Map<string, Job>
   readonly retention: Retention
   readonly rules: WorkerConfig
   readonly handle: (input: unknown, run: JobRun) => unknown
   /** Throws if the changes are not valid. */
   readonly encodeChanges: (changes: unknown) => Operation[]
-  /** Reports a job's error, or the worker's own error if `id` is absent. It never throws. */
-  readonly report: (error: unknown, id?: string, failed?: FailedAttempt) => void
+  /** Reports a job's error, or the worker's own error if `id` is absent. It never rejects. */
+  readonly report: (error: unknown, id?: string, failed?: FailedAttempt) => Promise<void>
 }
 
 export async function work(worker: Worker, stopped: AbortSignal): Promise<void> {
@@ -50,7 +52,7 @@ export async function work(worker: Worker, stopped: AbortSignal): Promise<void> 
       if (stopped.aborted || isClosed(error)) return
       const isDenied = error instanceof StoreError && error.code === 'permissionDenied'
       const need = `a worker reads and writes the prefix ${keys.root}`
-      if (!isTemporary(error)) worker.report(isDenied ? withSubject(error, need) : error)
+      if (!isTemporary(error)) void worker.report(isDenied ? withSubject(error, need) : error)
       await connection.sleep(isTemporary(error) ? retryMs : refusalPauseMs, stopped).catch(() => {})
     }
   }
@@ -76,5 +78,5 @@ export function createErrorReporter(
     }
     await (onError && failed ? onError(error, id, failed) : (onError ?? warn)(error, id))
   }
-  return (...given) => void report(...given).catch((thrown) => warn(thrown))
+  return (...given) => report(...given).catch((thrown) => warn(thrown))
 }

@@ -1,0 +1,25 @@
+/** What the handler and the `onError` of a worker can see, and what is reported about them. */
+import { expect, test } from 'vitest'
+import { hang, open } from './queues.ts'
+
+test.each(['throws', 'crashes'])('onError finds a job that %s, and is not kept', async (kind) => {
+  const { cluster, ada, bob, queue } = open()
+  await queue.add('a.zip', { id: 'a' })
+  if (kind === 'crashes') {
+    void bob.queue('q').work(hang, { ttl: 2 })
+    await cluster.run(500)
+    bob.crash()
+  }
+  const seen: unknown[] = []
+  void ada.queue<string>('q', { keepFailed: false }).work(() => Promise.reject('damaged'), {
+    attempts: 1,
+    async onError(_, id = '', failed) {
+      await ada.sleep(100)
+      seen.push(failed?.input?.toUpperCase(), failed?.isLast, await ada.queue('q').get(id))
+    },
+  })
+  await cluster.until(() => seen.length > 0)
+  expect(seen).toMatchObject(['A.ZIP', true, { state: 'failed', attempt: 1, input: 'a.zip' }])
+  await cluster.run(1)
+  expect(await ada.queue('q').get('a')).toBeNull()
+})
