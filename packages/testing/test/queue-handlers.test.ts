@@ -1,6 +1,7 @@
 /** What the handler and the `onError` of a worker can see, and what is reported about them. */
+import { AsyncLocalStorage } from 'node:async_hooks'
 import { expect, test } from 'vitest'
-import { hang, open } from './queues.ts'
+import { hang, jobsOf, open } from './queues.ts'
 
 test.each(['throws', 'crashes'])('onError finds a job that %s, and is not kept', async (kind) => {
   const { cluster, ada, bob, queue } = open()
@@ -22,4 +23,25 @@ test.each(['throws', 'crashes'])('onError finds a job that %s, and is not kept',
   expect(seen).toMatchObject(['A.ZIP', true, { state: 'failed', attempt: 1, input: 'a.zip' }])
   await cluster.run(1)
   expect(await ada.queue('q').get('a')).toBeNull()
+})
+
+test("a handler's context reaches its onError, but not the next job", async () => {
+  const { cluster, queue } = open()
+  const context = new AsyncLocalStorage<unknown>()
+  const inHandler: unknown[] = []
+  const inOnError: unknown[] = []
+  const handle = (input: unknown) => {
+    inHandler.push(context.getStore())
+    context.enterWith(input)
+    throw new Error('down')
+  }
+  const onError = () => {
+    inOnError.push(context.getStore())
+    context.enterWith('onError')
+  }
+  await queue.addAll(jobsOf(3))
+  void context.run('worker', () => queue.work(handle, { attempts: 1, onError }))
+  await cluster.until(() => inOnError.length === 3)
+  expect(inHandler).toEqual(['worker', 'worker', 'worker'])
+  expect(inOnError).toEqual([0, 1, 2])
 })

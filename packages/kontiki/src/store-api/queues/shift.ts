@@ -4,6 +4,7 @@
  * only while the worker's leased key exists, so a worker that was paused too long changes nothing.
  */
 
+import { AsyncResource } from 'node:async_hooks'
 import { latin1Encode, noBytes } from '../../base/bytes.ts'
 import { KontikiError } from '../../base/errors.ts'
 import { onAbort, waitAtMost, withAnySignal } from '../../library/index.ts'
@@ -60,6 +61,8 @@ interface Claim {
 interface PendingOutcome {
   readonly job: ClaimedJob
   readonly operation: Ending
+  /** The async context that the handler has left, in which its last error is reported. */
+  readonly context: AsyncResource
 }
 
 /** The record of a job whose claim the store has granted; null if the claim was refused. */
@@ -205,7 +208,7 @@ export class Shift {
     for (;;) {
       if (claim !== null && granted === null) this.#storedClaims.delete(claim.value)
       const ending: PendingOutcome | null =
-        claim && granted && (await this.#runAttempt(claim, granted.stored, granted.revision))
+        claim && granted && (await this.#runInOwnContext(claim, granted))
       if (claim !== null) this.#claims.delete(claim)
       claim = this.#nextClaim(this.#freeSlots + 1, ending)
       if (claim === null && ending === null) return
@@ -239,7 +242,8 @@ export class Shift {
       return this.#finishAndClaim({ ...ending, operation }, claim, true)
     } finally {
       const last = ending?.operation.last
-      if (last) this.#endings.report(ending.job, last.error, hasEnded)
+      if (last)
+        ending.context.runInAsyncScope(() => this.#endings.report(ending.job, last.error, hasEnded))
     }
     if (!result.succeeded) throw new StoreError('leaseNotFound')
     this.#backlog?.recordClaimTime(runtime.now() - sentAtMs)
@@ -248,7 +252,7 @@ export class Shift {
       await this.#endIfReplaced(job.id, job.claim, operation.changes).catch((error) => {
         if (this.#isOver(error)) throw error
         // The store has refused the changes.
-        this.#endings.report(job, error)
+        ending.context.runInAsyncScope(() => this.#endings.report(job, error))
         return this.#endIfReplaced(job.id, job.claim)
       })
     }
@@ -291,11 +295,22 @@ export class Shift {
     return when([isWaiting, absent(keys.paused)], claim, [when([hasValue(running, value)], [read])])
   }
 
-  async #runAttempt(claim: Claim, stored: Uint8Array, revision: number): Promise<PendingOutcome> {
-    const { connection, handle, rules } = this.#worker
+  /** Runs an attempt so that an `enterWith` of its handler does not reach the slot's next job. */
+  #runInOwnContext(
+    claim: Claim,
+    { stored, revision }: NonNullable<Grant>,
+  ): Promise<PendingOutcome> {
     const job = { id: claim.candidate.id, claim: claim.value, stored }
-    const record = decodeRecord(stored)
-    if (!record) return { job, operation: this.#endings.invalid(job) }
+    return new AsyncResource('kontiki.job').runInAsyncScope(async () => {
+      const operation = await this.#runAttempt(claim, job, revision)
+      return { job, operation, context: new AsyncResource('kontiki.job') }
+    })
+  }
+
+  async #runAttempt(claim: Claim, job: ClaimedJob, revision: number): Promise<Ending> {
+    const { connection, handle, rules } = this.#worker
+    const record = decodeRecord(job.stored)
+    if (!record) return this.#endings.invalid(job)
     // Return the job unstarted if the shift has stopped while the claim was pending.
     if (this.#backlog === null) claim.attempt.interrupt({ kind: 'returned', error: null })
     const outcome = await claim.attempt.run(
@@ -304,7 +319,7 @@ export class Shift {
       connection.runtime,
       rules.timeLimitMs,
     )
-    return { job, operation: await this.#endings.after(job, record, outcome) }
+    return await this.#endings.after(job, record, outcome)
   }
 
   #cancel(value: Uint8Array): void {
