@@ -219,7 +219,7 @@ export class Election {
    * Runs an action while this client is the leader, and then resigns. If it loses the leadership
    * before the action ends, it waits until it is elected again, and runs the action again. The
    * signal of the action aborts if the leadership is lost, and with the signal in the settings.
-   * If the store is full, it waits for space.
+   * If the store is full, it emits a process warning and waits for space.
    *
    * @example
    * ```ts
@@ -238,6 +238,11 @@ export class Election {
       const held = await this.#waitUntilElected(known).catch((error) => {
         if (!(error instanceof StoreError && error.code === 'noSpace')) throw error
         const connection = this.#connection
+        connection.runtime.warn?.(
+          'KONTIKI_ELECTION_BLOCKED',
+          `this candidate cannot enter the election ${quoted(this.#name)} while the store is ` +
+            'full, and waits for space: delete keys, or raise the quota',
+        )
         return connection.until(known.signal, (ended) => connection.sleep(noSpaceRetryMs, ended))
       })
       if (!held) continue

@@ -27,6 +27,7 @@ import {
   withMark,
   workerOfClaim,
 } from './layout.ts'
+import { warnOfOverruns } from './overruns.ts'
 import { recoverJobs } from './recovery.ts'
 import {
   absent,
@@ -159,6 +160,9 @@ export class Shift {
     onAbort(signal, () => {
       this.#backlog = null
     })
+    if (this.#worker.rules.timeLimitMs === null) {
+      warnOfOverruns(this.#worker, this.#claims, ended).catch(failed)
+    }
     await untilAborted(signal, backlog.follow().catch(failed))
     throw signal.reason
   }
