@@ -27,6 +27,7 @@ test('a task has a status before its first run', async () => {
     schedule: '30 2 * * *',
     timeZone: 'Asia/Dubai',
     firstAt: Date.parse('1970-01-02T02:30+04:00'),
+    keptFirstAt: Date.parse('1970-01-02T02:30+04:00'),
     running: null,
     last: null,
     failures: 0,

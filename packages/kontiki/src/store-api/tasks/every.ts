@@ -107,8 +107,6 @@ export class PeriodicTask {
   readonly #requestKey: string
   readonly #runner: TaskRunner
   readonly #attempts: TaskAttempts
-  /** The earliest slot that is run if the task has no record yet. */
-  readonly #firstSlotMs: number
   /** The first slot that can be reported as missed. Earlier slots ran, or predate this client. */
   #firstDueSlotMs: number
   /** The last slot that this client has tried to claim. */
@@ -132,10 +130,9 @@ export class PeriodicTask {
     const { record, request, attempt } = taskKeys(name)
     this.#key = record
     this.#requestKey = request
-    this.#firstSlotMs = schedule.firstAt(connection.runtime.wallClock())
-    this.#firstDueSlotMs = this.#firstSlotMs
+    this.#firstDueSlotMs = schedule.firstAt(connection.runtime.wallClock())
     const definition = { name, schedule, task, onError, attempts, timeLimitMs }
-    this.#runner = new TaskRunner(connection, definition, this.#firstSlotMs)
+    this.#runner = new TaskRunner(connection, definition, this.#firstDueSlotMs)
     this.#attempts = new TaskAttempts(connection, attempt, attempts)
   }
 
@@ -231,13 +228,14 @@ export class PeriodicTask {
   async #runOnce(lock: HeldLock, held: HeldLocks, ended: AbortSignal): Promise<void> {
     const keys = { kind: 'key', key: bytesOf(this.#key) } as const
     const { entry: last } = await readKey(this.#connection, this.#key)
+    const firstSlotMs = last === undefined ? await this.#runner.status.readFirstAt() : -Infinity
     // Read the clock after the stored time, or a time just written could seem to be in the future.
     const now = this.#connection.runtime.wallClock()
     const slotMs = this.#schedule.slotAt(now)
     this.#lastTriedSlotMs = slotMs
     const lastMs = last === undefined ? Number.NaN : recordedTime(last.value)
     const nextMs = this.#schedule.after(now)
-    const isBeforeFirst = last === undefined && slotMs < this.#firstSlotMs
+    const isBeforeFirst = slotMs < firstSlotMs
     const isTaken = isBeforeFirst || (lastMs >= slotMs && lastMs <= now + clockErrorMaxMs)
     let attempt = isTaken ? null : this.#attempts.first()
     if (last !== undefined && lastMs === slotMs) attempt = await this.#attempts.after(last)

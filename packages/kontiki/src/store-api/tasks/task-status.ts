@@ -1,10 +1,12 @@
 /**
- * The status of a periodic task, which the console shows: its schedule and its latest runs. No
- * decision of `every` depends on the status, so a task also runs if its status cannot be written.
+ * The status of a periodic task, which the console shows: its schedule and its latest runs.
+ * `every` needs it only to make up for a first run that fell into an outage, so a task also runs if
+ * its status cannot be written.
  */
 import { inspect } from 'node:util'
 import { defaultRange, type KeyValue } from '../../store/index.ts'
 import { bytesOf, putOf, type StoreConnection, textOf } from '../connection/connection.ts'
+import { StoreError } from '../connection/errors.ts'
 import { tasksPrefix } from '../connection/internal-keys.ts'
 import { decodeHolder, encodeHolder, type LockHolder, ownLockHolder } from '../locks/holder.ts'
 import type { Schedule } from './schedule.ts'
@@ -43,6 +45,11 @@ export interface TaskStatus {
   readonly timeZone: string | null
   /** The task's first slot. It matters only until the first run. */
   readonly firstAt: number
+  /**
+   * Equals `firstAt` if that slot stays due across restarts. Releases up to 0.5.0 do not write this
+   * field, and move `firstAt` at each start.
+   */
+  readonly keptFirstAt?: number
   /** A run that has begun, and has not reported its end. */
   readonly running: TaskRun | null
   readonly last: EndedRun | null
@@ -76,6 +83,9 @@ const statusBytesMax = 16 * 1024
 
 /** A status update is abandoned after this many conflicts with other instances. */
 const attemptsMax = 5
+
+/** A first slot that an earlier release has missed is still run if it is at most this old. */
+const inheritedSlotAgeMaxMs = 3_600_000
 
 /** Decodes a status; null if it is invalid. Its strings are untrusted: escape them for display. */
 export function decodeTaskStatus(value: Uint8Array): TaskStatus | null {
@@ -141,6 +151,25 @@ export class StatusWriter {
     return this.#updateStatus((status) => status)
   }
 
+  /** Resolves with the task's first slot, which an earlier instance may have announced. */
+  async readFirstAt(): Promise<number> {
+    try {
+      const { entry } = await readKey(this.#connection, this.#key)
+      return this.#firstAtOf(entry === undefined ? null : decodeTaskStatus(entry.value))
+    } catch (error) {
+      if (!(error instanceof StoreError && error.code === 'permissionDenied')) throw error
+      return this.#definition.firstAt
+    }
+  }
+
+  #firstAtOf(stored: TaskStatus | null): number {
+    const { schedule, timeZone, firstAt } = this.#definition
+    if (stored?.schedule !== schedule || stored.timeZone !== timeZone) return firstAt
+    const ageMs = this.#connection.runtime.wallClock() - stored.firstAt
+    const isDue = stored.keptFirstAt === stored.firstAt || ageMs <= inheritedSlotAgeMaxMs
+    return isDue ? Math.min(firstAt, stored.firstAt) : firstAt
+  }
+
   /** Marks the recorded run as lost if it began under a lock older than `lock`. Never rejects. */
   async markOlderRunLost(lock: number): Promise<void> {
     await this.#updateStatus((status) => {
@@ -175,7 +204,9 @@ export class StatusWriter {
     for (let attempt = 0; attempt < attemptsMax; attempt++) {
       const { entry } = await readKey(this.#connection, this.#key)
       const stored = entry === undefined ? null : decodeTaskStatus(entry.value)
-      const status = { running: null, last: null, failures: 0, ...stored, ...this.#definition }
+      const firstAt = this.#firstAtOf(stored)
+      const definition = { ...this.#definition, firstAt, keptFirstAt: firstAt }
+      const status = { running: null, last: null, failures: 0, ...stored, ...definition }
       const changed = change(status)
       const json = JSON.stringify(changed)
       if (changed === null || json === JSON.stringify(stored)) return
