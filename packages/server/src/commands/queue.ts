@@ -30,6 +30,8 @@ interface QueueFlags extends ClusterFlags {
 interface Context {
   readonly flags: QueueFlags
   readonly connection: StoreClient
+  /** Whether the first argument names a queue that has no jobs, no workers and no pause. */
+  readonly isMissing: boolean
   /** Returns the queue of the first argument. With an action, the audit log first records that. */
   open(action?: string): Promise<Queue>
 }
@@ -77,7 +79,9 @@ async function run(command: Command, operation: Operation): Promise<void> {
   }
   try {
     if (name !== undefined) checkIdentifier('the name of a queue', name)
-    const [json, ...lines] = await operation({ flags, connection, open }, name, target)
+    const isMissing = name !== undefined && !(await exists(connection, name))
+    if (isMissing) printNotice(`no queue ${quoted(name)} has jobs or workers`, 3)
+    const [json, ...lines] = await operation({ flags, connection, isMissing, open }, name, target)
     if (flags.json || lines.length > 0) printLines(flags.json ? [JSON.stringify(json)] : lines)
   } catch (error) {
     if (!(error instanceof KontikiError)) throw error
@@ -89,6 +93,11 @@ async function run(command: Command, operation: Operation): Promise<void> {
   } finally {
     await connection.close()
   }
+}
+
+async function exists(connection: StoreClient, name: string): Promise<boolean> {
+  const { rows } = await surveyQueues(connection, name)
+  return rows.some((queue) => queue.isPaused || counts.some((count) => queue[count] > 0))
 }
 
 function printNotice(line: string, exitStatus = 0): void {
@@ -139,12 +148,8 @@ async function jobs({ open, flags }: Context, _: string, state: string): Promise
   return [{ jobs: found, more }, ...tableLines(columns, rows)]
 }
 
-async function pause({ connection, open }: Context, name: string): Promise<Reply> {
-  const [queue] = (await surveyQueues(connection, name)).rows
-  if (!queue?.isPaused && !counts.some((count) => queue?.[count])) {
-    printNotice(`no queue ${quoted(name)} has jobs or workers`, 3)
-    return [{ changed: false }]
-  }
+async function pause({ isMissing, open }: Context, name: string): Promise<Reply> {
+  if (isMissing) return [{ changed: false }]
   const changed = await (await open('pause')).pause()
   return [{ changed }, changed ? `paused ${name}` : `${name} was already paused`]
 }

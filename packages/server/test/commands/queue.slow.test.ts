@@ -53,6 +53,17 @@ test('an operator pauses, retries all, resumes and clears, and is audited', asyn
   expect(server.stderr.match(/(?<=audit: )\w+/g)).toEqual(actions)
 })
 
+test.each([
+  'resume typo',
+  'retry-all typo',
+  'clear typo done --yes',
+  'jobs typo done',
+  'list typo',
+])('%s reports that there is no such queue', async (line) => {
+  const stderr = expect.stringContaining("no queue 'typo'")
+  expect(await run(line)).toMatchObject({ status: 3, stderr })
+})
+
 test("an action needs the permission to write, and is audited with its user's name", async () => {
   const store = connectStore({ servers: [...cluster.addresses.values()], timeoutMs: 60_000 })
   await store.queue('mine').add(1)
