@@ -19,8 +19,8 @@ function evaluate(code: string, scope: object) {
 
 const wait = { wait: '2h' }
 
-/** The check of each row, by the first name in its left column. `advice` is the right column. */
-const checks: Record<string, (opened: ReturnType<typeof open>, advice: string) => Promise<void>> = {
+/** The check of each row, by the first name in its left column. */
+const checks: Record<string, (opened: ReturnType<typeof open>) => Promise<void>> = {
   async 'queue.add'({ queue }) {
     for (const added of [true, false])
       expect(await queue.add(1, { id: 'a' })).toEqual({ id: 'a', added })
@@ -120,12 +120,12 @@ const checks: Record<string, (opened: ReturnType<typeof open>, advice: string) =
     await Promise.all([queue.add(1, { id: 'a' }), cluster.run(2000)])
     expect((await eve.get('progress/a'))?.value).toBe(50)
   },
-  async setGlobalConcurrency({ cluster, ada, bob, queue }, advice) {
+  async setGlobalConcurrency({ cluster, ada, bob, eve }) {
     const handler = vi.fn(hang)
+    const queue = eve.queue('reports')
     await queue.addAll(jobsOf(9))
     for (const store of [ada, bob]) {
-      const scope = { store, queue: store.queue('q'), name: 'q', handler, concurrency: 2 }
-      evaluate(`${advice.split('`')[1]}.catch(() => {})`, scope)
+      evaluate(blockWith('store.election'), { store, sendReport: handler })
       await cluster.run(1000)
     }
     expect(handler).toHaveBeenCalledTimes(2)
@@ -134,12 +134,10 @@ const checks: Record<string, (opened: ReturnType<typeof open>, advice: string) =
   },
 }
 
-const cases = rows.map(
-  ([, left = '', advice = '']) => [left.split(/[`(]/)[1] ?? '', advice] as const,
-)
+const names = rows.map(([, left = '']) => left.split(/[`(]/)[1] ?? '')
 
 test('each row with a replacement has a check', () => {
-  expect(cases.map(([name]) => name)).toEqual(Object.keys(checks))
+  expect(names).toEqual(Object.keys(checks))
 })
 
-test.each(cases)('%s', (name, advice) => checks[name]?.(open(), advice))
+test.each(names)('%s', (name) => checks[name]?.(open()))
