@@ -1,11 +1,12 @@
 /** The adapters from the packed files, with the real Keyv, Express and Fastify. */
-import { rmSync } from 'node:fs'
+import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { installProject } from '../harness/packed-project.ts'
 import { Program } from '../harness/running.ts'
 import { freePorts, waitFor } from '../harness/waiting.ts'
-import { root } from '../tidy/tree.ts'
+import { readText, root } from '../tidy/tree.ts'
+import { blocksOf } from './pages.ts'
 
 let project = ''
 beforeAll(async () => {
@@ -14,7 +15,8 @@ beforeAll(async () => {
 afterAll(() => rmSync(project, { recursive: true, force: true, maxRetries: 5 }))
 
 function startNode(...args: string[]): Program {
-  const program = new Program([process.execPath, ...args], { cwd: project, env: { NO_COLOR: '1' } })
+  const env = { NO_COLOR: '1', SESSION_SECRET: 'the secret of a test, with 32 characters' }
+  const program = new Program([process.execPath, ...args], { cwd: project, env })
   onTestFinished(async () => void (await program.kill()))
   return program
 }
@@ -45,6 +47,11 @@ function visit(port: number, path: string, cookie = '') {
 }
 
 test('a session survives the loss of the instance that made it', async () => {
+  const blocks = blocksOf(readText('docs/guide/adapters.md'))
+  for (const name of ['expressSessionStore', 'fastifySessionStore']) {
+    const { code } = blocks.find((block) => block.code.includes(name)) ?? expect.fail(name)
+    writeFileSync(join(project, `${name}.mjs`), code)
+  }
   const ports = await freePorts(9)
   const ids = ['a', 'b', 'c']
   const servers = Object.fromEntries(ids.map((id, at) => [id, `127.0.0.1:${ports[6 + at]}`]))
