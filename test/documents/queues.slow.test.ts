@@ -19,7 +19,6 @@ test('the outbox adds one job, even if its row is moved twice or follows a bad o
     `const machines = { db: defineDatabase(${JSON.stringify({ migrations })}) }`,
     "const store = await openStore({ dataDir: 'data', machines })",
     'const { db } = store.machines',
-    'await store.ready()',
     "await db.run(`INSERT INTO outbox VALUES ('bad', 'no JSON')`)",
     code,
     "for (let n = 0; n < 1000 && (await db.all('SELECT * FROM outbox')).length > 1; n++) {",

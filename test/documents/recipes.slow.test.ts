@@ -1,11 +1,13 @@
 /** The recipes of the examples, on simulated clusters whose servers and programs fail. */
 import { join } from 'node:path'
 import { openCluster } from '@kontiki/testing'
-import { bytesCodec } from 'kontiki'
+import { bytesCodec, type Store } from 'kontiki'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { Events } from '../../examples/service/src/recipes/events.ts'
 import { Instances } from '../harness/instances.ts'
 import { waitFor } from '../harness/waiting.ts'
+import { readText } from '../tidy/tree.ts'
+import { blocksOf } from './pages.ts'
 
 /** These recipes are JavaScript, without types. */
 const recipe = (name: string) => import(join(import.meta.dirname, `../../examples/recipes/${name}`))
@@ -34,6 +36,13 @@ function inBackground(task: Promise<unknown>): void {
   task.catch((error) => expect(error).toMatchObject({ code: 'CLOSED' }))
 }
 
+function registerAsPrinted(store: Store, address: string): void {
+  const blocks = blocksOf(readText('docs/guide/recipes.md'))
+  const { code } = blocks.find((block) => block.code.includes('register(')) ?? expect.fail()
+  const scope = { register, store, address, signal: new AbortController().signal }
+  new Function(...Object.keys(scope), code)(...Object.values(scope))
+}
+
 test.each(['5m', '0 * * * *', 1.5, undefined])('cron refuses the period %j', (period) => {
   expect(() => runCron(open(1).ada, 'report', period, () => {})).toThrow('whole seconds')
 })
@@ -49,12 +58,12 @@ test('the registry and the configuration work in real members, of which one rest
   const start = async (name: string) => {
     const store = await instances.open(name)
     await store.ready()
-    inBackground(register(store, 'shop', name))
+    registerAsPrinted(store, name)
     return { store, config: await followConfig(store, 'config', ({ price = 10 }) => price) }
   }
   const [a, b] = await Promise.all([start('a'), start('b'), start('c')])
   const untilListed = async (names: string) => {
-    for await (const listed of discover(a.store, 'shop')) if (listed.join() === names) return
+    for await (const listed of discover(a.store, 'api')) if (listed.join() === names) return
   }
   await untilListed('a,b,c')
   await instances.close(b.store)
@@ -97,7 +106,7 @@ describe.each(seeds)('with seed %i,', (seed) => {
         await store.sleep(100)
         finished.add(from.getTime())
       }
-      inBackground(runCron(store, 'report', 2, task, { onError: () => {} }))
+      void runCron(store, 'report', 2, task, { onError: () => {} })
     }
     await until(() => finished.size === 6)
     expect([...finished]).toEqual([0, 1, 2, 3, 4, 5].map((at) => Number(begun[0]) + at * 2000))
