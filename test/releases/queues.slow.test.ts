@@ -1,4 +1,4 @@
-/** Workers of 0.4.0 and of the current code share a queue, in a deploy and after a rollback. */
+/** Workers of earlier releases and the current code share a queue, in a deploy and a rollback. */
 import * as current from 'kontiki'
 import { StoreConnection } from 'kontiki/internal/store-api'
 import { expect, onTestFinished, test, vi } from 'vitest'
@@ -9,9 +9,9 @@ import { type Library, loadRelease } from './libraries.ts'
 const page = { id: 'page', replace: true }
 const settings = { concurrency: 4, backoff: 0, ttl: '1m', onError: () => {} }
 
-/** Starts three members of 0.4.0. `start` restarts one of them with another release. */
-async function openOldCluster() {
-  const { kontiki: old } = await loadRelease('0.4.0')
+/** Starts three members of a release. `start` restarts one of them with another release. */
+async function openOldCluster(version = '0.4.0') {
+  const { kontiki: old } = await loadRelease(version)
   const workplace = new Workplace()
   const servers = (await freePorts(3)).map((port, at) => `s${at}=127.0.0.1:${port}`).join()
   const stores: current.MemberStore[] = []
@@ -37,8 +37,8 @@ function commit(input: unknown, { changes }: current.JobRun): void {
   changes.push({ put: `made/${input}`, value: true })
 }
 
-test('each job commits once during a deploy and a rollback', async () => {
-  const { old, start, members, client, queue } = await openOldCluster()
+test.each(['0.4.0', '0.5.0'])('jobs commit once in a deploy from %s and back', async (version) => {
+  const { old, start, members, client, queue } = await openOldCluster(version)
   const runs = new Map<unknown, number>()
   const work = (store: current.Store, release: unknown): void => {
     void store.queue('q').work((input, run) => {
