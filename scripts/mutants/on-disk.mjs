@@ -118,7 +118,7 @@ export const mutantsOfTransactions = [
   },
   {
     name: 'write-overtakes-migration',
-    file: `${sqlite}/client/write-lock-client.ts`,
+    file: `${sqlite}/client/waiting-writes.ts`,
     replace: "this.#isOverdue && this.#exclusiveName === ''",
     by: 'this.#isOverdue',
     bug: 'a write goes ahead of an exclusive transaction, which then has a conflict',

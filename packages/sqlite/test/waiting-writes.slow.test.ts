@@ -63,3 +63,37 @@ test.each(['member', 'client'])('the lock works with a %s of release 0.2.2', asy
   const { rows } = await client.table('SELECT text FROM t')
   expect(rows.flat()).toEqual(['transaction', 'write', 'transaction', 'write'])
 })
+
+test('members of release 0.5.0 share the lock with current ones, and can replace them', async () => {
+  const earlier = (await loadRelease('0.5.0')).sqlite
+  const servers = (await freePorts(3)).map((port, at) => `s${at}=127.0.0.1:${port}`).join()
+  const folder = newFolder()
+  const open = async ({ openDatabase }: typeof earlier, at: number) => {
+    const place = { id: `s${at}`, dataDir: `${folder}/${at}`, bootstrap: true }
+    const db = await openDatabase({ ...place, servers, migrations, timeoutMs: 60_000 })
+    onTestFinished(() => db.close())
+    await db.ready()
+    return db
+  }
+  const writeAllKinds = async (db: current.Database): Promise<void> => {
+    for (let round = 0; round < 10; round++) {
+      await Promise.all([
+        db.run(insert, ['write']),
+        db.run("INSERT INTO t (text) SELECT 'tried' WHERE 'a' LIKE 'a'"),
+        db.transaction((tx) => tx.get(insert, ['transaction'])),
+      ])
+    }
+  }
+  const admin = openAdmin({ servers })
+  onTestFinished(() => admin.close())
+  const mixed = await Promise.all([earlier, current, current].map(open))
+  for (const leader of ['s0', 's1']) {
+    await waitFor('the transfer', () => admin.transferLeadership(leader).then(() => true))
+    await Promise.all(mixed.map(writeAllKinds))
+  }
+  await Promise.all(mixed.map((db) => db.close()))
+  for (const db of await Promise.all([earlier, earlier, earlier].map(open))) {
+    const { rows } = await db.table('SELECT count(*) FROM t GROUP BY text')
+    expect(rows.flat()).toEqual([60, 60, 60])
+  }
+})

@@ -3,12 +3,15 @@
  * replicated hold flag. While that flag is set, plain writes (those outside of transactions) wait
  * for the write lock too.
  */
-import { Deadline } from 'kontiki/internal/library'
+import type { Deadline } from 'kontiki/internal/library'
 import { SqlError } from '../engine/errors.ts'
 import type { Grant, TakeRequest, Ticket, WriteLockAnswer } from '../engine/requests.ts'
 import { repeat } from '../engine/runtime.ts'
+import { ticketOfWrites } from '../engine/tickets.ts'
 import { leaseMs } from '../engine/write-lock-queue.ts'
 import { ask, isUnknownToServer, type OwnRequests, type Route, waitForIndex } from './route.ts'
+import { SharedLock } from './shared-lock.ts'
+import { type WaitingWrite, WaitingWrites } from './waiting-writes.ts'
 import { holdWrites, releaseWriteLock, WriteLock, type WriteLockSettings } from './write-lock.ts'
 
 /** Attempts of `begin` while transactions are not activated. A long wait could block a deploy. */
@@ -17,14 +20,6 @@ const activationPauseMs = 250
 
 /** How often a transaction that holds the write lock checks why its member's copy is behind. */
 const stallCheckMs = 250
-
-export interface WaitingWrite {
-  /** Writes that wait together run in the order of these numbers. */
-  readonly number: number
-  deadline: Deadline
-  /** How much longer the write waits for transactions that are not exclusive. */
-  patienceMs: number
-}
 
 export class WriteLockClient {
   /** The last write sent without the lock. Later writes queue behind it, in case it is rejected. */
@@ -36,6 +31,13 @@ export class WriteLockClient {
   #stalledIndex: number | null = null
   #earlyHold: Promise<EarlyHold | null> | null = null
   #writes: WaitingWrites | null = null
+  /** The last lock that was granted to plain writes. */
+  #sharedLock: SharedLock | null = null
+  /** All transactions wait for this promise, so that they ask in the order of their calls. */
+  #earlierWritesAsked: Promise<void> = Promise.resolve()
+  #writeCount = 0
+  /** The writes that may still need the lock, by number, each with `#ticketCount` at its call. */
+  readonly #pendingWrites = new Map<number, number>()
 
   constructor(route: Route) {
     this.#route = route
@@ -48,8 +50,9 @@ export class WriteLockClient {
 
   /** Whether plain writes must wait; undefined if this client cannot know without a request. */
   get areWritesHeld(): boolean | undefined {
+    if (this.hasWaitingWrites || this.#sharedLock?.areTransactionsWaiting) return true
     try {
-      return this.hasWaitingWrites || this.#route.copy?.requests?.isHeld()
+      return this.#route.copy?.requests?.isHeld()
     } catch {
       // The local file is being repaired. Keep writing, like a client without a local copy.
       return undefined
@@ -107,6 +110,10 @@ export class WriteLockClient {
         this.#earlyHold = null
       })
     }
+    if (this.#pendingWrites.size > 0) {
+      this.#earlierWritesAsked = this.#letWritesAskFirst(this.#earlierWritesAsked)
+    }
+    await deadline.within(this.#earlierWritesAsked, 'the transaction could not begin')
     const [index, dateMs] = await waitForLock(
       route,
       request,
@@ -134,6 +141,20 @@ export class WriteLockClient {
     return this.take(deadline, settings)
   }
 
+  /** Waits until the writes just called are applied, or have asked for the write lock. */
+  async #letWritesAskFirst(earlier: Promise<void>): Promise<void> {
+    const nextTurn = () => new Promise<void>((resolve) => this.#route.runtime.soon(resolve))
+    await nextTurn()
+    await this.lastAttempt?.catch(() => {})
+    await nextTurn()
+    if (this.hasWaitingWrites) {
+      // A rejected write asks only when the attempts behind it have been answered too.
+      await this.lastAttempt?.catch(() => {})
+      await nextTurn()
+    }
+    await earlier
+  }
+
   /** Waits until the member's copy has applied `index`. Gives up if the member is unhealthy. */
   #catchesUp(index: number, deadline: Deadline): boolean | Promise<boolean> {
     const route = this.#route
@@ -148,101 +169,68 @@ export class WriteLockClient {
     })
   }
 
+  /** Registers a plain write at its call, and returns its number. `endWrite` must follow. */
+  beginWrite(): number {
+    this.#pendingWrites.set(++this.#writeCount, this.#ticketCount)
+    return this.#writeCount
+  }
+
+  /** Records that a write will not ask for the shared lock again. */
+  endWrite(number: number): void {
+    this.#pendingWrites.delete(number)
+    this.#sharedLock?.stopKeepingFor(number)
+  }
+
+  hasLockFor({ number }: WaitingWrite): boolean {
+    return this.#sharedLock?.isKeptFor(number) === true
+  }
+
+  /** Waits for the write lock before a trial. If the trial is brief, the write keeps the lock. */
+  waitForTransactions(write: WaitingWrite): Promise<void> {
+    return this.#withLock(write, async () => {})
+  }
+
+  /** Sends a plain write under the write lock. */
+  sendWithLock<Result>(write: WaitingWrite, send: () => Promise<Result>): Promise<Result> {
+    return this.#withLock(write, (lock) => {
+      this.endWrite(write.number)
+      lock.restoreHoldFlag()
+      return send()
+    })
+  }
+
   /**
    * Runs a step of a plain write under the write lock. After `patienceMs`, the write goes ahead of
    * any transaction that is not exclusive.
    */
-  withLock<Result>(write: WaitingWrite, run: () => Promise<Result>): Promise<Result> {
-    if (!this.#writes?.isWaiting) {
-      this.#writes = new WaitingWrites(this.#route, this.newTicket(), this.lastAttempt)
-    }
-    return this.#writes.add(write, run)
-  }
-}
-
-/** The plain writes of one client that wait together, and then run together. */
-class WaitingWrites {
-  isWaiting = true
-  readonly #route: Route
-  readonly #ticket: Ticket
-  readonly #stop = new AbortController()
-  /** The function that wakes each unfinished write, by the write's sequence number. */
-  readonly #writes = new Map<number, (error?: unknown) => void>()
-  /** The name of the exclusive transaction ahead, or ''; null until the leader has answered. */
-  #exclusiveName: string | null = null
-  #isOverdue = false
-
-  constructor(route: Route, ticket: Ticket, earlier: Promise<unknown> | null) {
-    this.#route = route
-    this.#ticket = ticket
-    const untilStopped = Deadline.start({ signal: this.#stop.signal }, route.runtime)
-    const wait = () =>
-      waitForLock(
-        route,
-        { kind: 'take', ticket, isWrite: true, claim: '' },
-        untilStopped,
-        (name) => {
-          // Keep the previous name: a new leader reports none until the holder renews its lock.
-          this.#exclusiveName = name || (this.#exclusiveName ?? '')
-          this.#goAheadIfOverdue()
-        },
-      )
-    Promise.resolve(earlier)
-      .then(wait, wait)
-      .then(
-        () => this.#endWait(),
-        (error) => this.#endWait(error),
-      )
-  }
-
-  get blockerName(): string | null {
-    return this.#exclusiveName
-  }
-
-  letWritesGoAhead(): void {
-    this.#isOverdue = true
-    this.#goAheadIfOverdue()
-  }
-
-  async add<Result>(
-    { number, deadline, patienceMs }: WaitingWrite,
-    run: () => Promise<Result>,
+  #withLock<Result>(
+    write: WaitingWrite,
+    run: (lock: SharedLock) => Promise<Result>,
   ): Promise<Result> {
-    let endWait = (_?: unknown): void => {}
-    const waited = new Promise<unknown>((resolve) => {
-      endWait = resolve
+    const granted = this.#sharedLock
+    if (granted?.isKeptFor(write.number)) return granted.use(() => run(granted))
+    if (!this.#writes?.isWaiting) this.#writes = this.#askForSharedLock()
+    const writes = this.#writes
+    return writes.lock.use(() => writes.add(write, () => run(writes.lock)))
+  }
+
+  #askForSharedLock(): WaitingWrites {
+    const route = this.#route
+    const [ticketsBefore = 0] = this.#pendingWrites.values()
+    const ticket = ticketOfWrites(this.newTicket(), ticketsBefore)
+    const request = { kind: 'take', ticket, isWrite: true, claim: '' } as const
+    const lock = new SharedLock(route, ticket)
+    return new WaitingWrites(route, lock, {
+      ask: async (deadline, onWait) => {
+        await this.lastAttempt?.catch(() => {})
+        return waitForLock(route, request, deadline, onWait)
+      },
+      onGrant: (grant) => {
+        this.#sharedLock?.stopKeeping()
+        this.#sharedLock = lock
+        lock.keepFor(this.#pendingWrites.keys(), grant)
+      },
     })
-    const overdue = (): void => this.letWritesGoAhead()
-    const cancel = patienceMs < Infinity ? this.#route.runtime.after(patienceMs, overdue) : null
-    this.#writes.set(number, endWait)
-    try {
-      const error = await deadline.within(waited, '').catch(() => {
-        const what = this.#exclusiveName || 'a transaction, a migration or a leader'
-        return deadline.error(`the write has waited for ${what}, and was not applied`)
-      })
-      if (error !== undefined) throw error
-      return await run()
-    } finally {
-      cancel?.()
-      this.#writes.delete(number)
-      if (this.#writes.size === 0) {
-        this.#endWait()
-        releaseWriteLock(this.#route, this.#ticket)
-      }
-    }
-  }
-
-  /** Lets all writes proceed once one is overdue, so the open transaction replays only once. */
-  #goAheadIfOverdue(): void {
-    if (this.#isOverdue && this.#exclusiveName === '') this.#endWait()
-  }
-
-  #endWait(error?: unknown): void {
-    if (!this.isWaiting) return
-    this.isWaiting = false
-    this.#stop.abort()
-    // Sort into call order, since a write that the hold flag rejected may have joined late.
-    for (const [, endWait] of [...this.#writes].sort(([a], [b]) => a - b)) endWait(error)
   }
 }
 

@@ -133,6 +133,7 @@ export async function holdWrites(route: Route, limits: OperationSettings): Promi
  * lock's lease expires instead.
  */
 export function releaseWriteLock(route: Route, ticket: Ticket, claim?: string): void {
-  route.copy?.requests?.answer({ kind: 'end', ticket }).catch(() => {})
+  // If this member leads, the lock passes on at once, without the round trip of a query.
+  route.copy?.requests?.answer({ kind: 'leave', ticket }).catch(() => {})
   ask(route, { kind: 'leave', ticket, claim }).catch(() => {})
 }

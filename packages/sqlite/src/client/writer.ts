@@ -14,7 +14,8 @@ import { schemaAfter } from './definitions.ts'
 import { type Estimate, Estimator, estimateCacheMs, type WriteCommand } from './estimator.ts'
 import { isUnknownToServer, type Route, startDeadline } from './route.ts'
 import { checkSchema, createsNothing, currentSchema, needsSchemaCheck } from './schema-check.ts'
-import type { WaitingWrite, WriteLockClient } from './write-lock-client.ts'
+import type { WaitingWrite } from './waiting-writes.ts'
+import type { WriteLockClient } from './write-lock-client.ts'
 import { WriteOrder } from './write-order.ts'
 import { type ResultIfApplied, WriteTrial } from './write-trial.ts'
 
@@ -34,7 +35,6 @@ export class Writer {
   readonly #lockClient: WriteLockClient
   readonly #estimator: Estimator
   readonly #order: WriteOrder
-  #writeCount = 0
   /**
    * Until this time, writes are sent in the format of earlier releases, because some members lack
    * trials and the write lock.
@@ -62,9 +62,10 @@ export class Writer {
     const isChecked = statementsOf(command).some(needsSchemaCheck)
     const isKnownInactive = deadline.clock.now() < this.#oldFormatUntil
     if (!isKnownInactive) {
+      const number = this.#lockClient.beginWrite()
       try {
         const patienceMs = deadline.timeoutMs / 2
-        const write = { number: ++this.#writeCount, command, bytes, deadline, patienceMs }
+        const write = { number, command, bytes, deadline, patienceMs }
         const estimate = this.#estimator.estimate(command, bytes.length, settings)
         const isSmall =
           'ms' in estimate && estimate.ms <= shortMigrationMsMax && bytes.length <= pieceBytes
@@ -72,6 +73,8 @@ export class Writer {
         return (await this.#sendInOrder(write, estimate, isChecked, settings))?.[0]
       } catch (error) {
         if (!isUnknownToServer(error)) throw error
+      } finally {
+        this.#lockClient.endWrite(number)
       }
     }
     if (isChecked) await this.#checkSchema(command, deadline)
@@ -124,7 +127,7 @@ export class Writer {
     if (this.#lockClient.areWritesHeld !== false) {
       // Wait for open transactions: this trial would abort their trials, or miss their new tables.
       const startedAt = route.runtime.now()
-      await this.#lockClient.withLock(write, async () => {})
+      await this.#lockClient.waitForTransactions(write)
       write.patienceMs = Math.max(0, write.patienceMs - (route.runtime.now() - startedAt))
     }
     const { command, bytes } = write
@@ -152,15 +155,17 @@ export class Writer {
   }
 
   async #send(write: Write, isHeld = false): Promise<ResultIfApplied> {
-    const mustWait = this.#lockClient.areWritesHeld ?? isHeld
-    const attempt = mustWait ? null : this.#propose(write, false)
+    const usesLock =
+      this.#lockClient.hasLockFor(write) || (this.#lockClient.areWritesHeld ?? isHeld)
+    const attempt = usesLock ? null : this.#propose(write, false)
     if (attempt !== null) this.#lockClient.lastAttempt = attempt
     const result = attempt && (await attempt)
-    return result ?? this.#lockClient.withLock(write, () => this.#propose(write, true))
+    return result ?? this.#lockClient.sendWithLock(write, () => this.#propose(write, true))
   }
 
   /** Runs a long migration under the write lock, so that other writes wait outside of the log. */
   async #migrate(write: Write): Promise<ResultIfApplied> {
+    this.#lockClient.endWrite(write.number)
     const lock = await this.#lockClient.take(write.deadline, {
       claim: 'a migration',
       holdMs: Infinity,

@@ -22,7 +22,7 @@ import { decode, encode, malformed, type PackedTable } from './values.ts'
 /** Where a trial runs: on the event loop, in a helper, or in a helper with a copy of the file. */
 export type Place = 'server' | 'helper' | 'copy'
 
-/** Names a transaction or a write: the name of its client, a slash, and a number. */
+/** Names a transaction or a write: the name of its client, a slash, and a number (`tickets.ts`). */
 export type Ticket = string
 
 interface TrialFields {
@@ -74,8 +74,16 @@ export type TrialAnswer =
       corrections?: Correction[],
     ]
 
-/** The leader's index and time when it granted the lock, and whether the hold flag is set. */
-export type Grant = readonly [index: number, dateMs: number, isHeld: boolean]
+/**
+ * The leader's index and time when it granted the lock, whether the hold flag is set, and whether
+ * transactions wait for the lock. Leaders before release 0.6.0 omit the last field.
+ */
+export type Grant = readonly [
+  index: number,
+  dateMs: number,
+  isHeld: boolean,
+  areTransactionsWaiting?: boolean,
+]
 
 /** The answer to `take`. `behind` names the exclusive transaction that has the write lock. */
 export type WriteLockAnswer = Grant | 'wait' | 'notLeader' | { readonly behind: string }
@@ -92,7 +100,7 @@ interface WriteLockFields {
   readonly claim?: string | undefined
 }
 
-/** Asks for the write lock. Plain writes go ahead of transactions. */
+/** Asks for the write lock. Plain writes share it. */
 export interface TakeRequest extends WriteLockFields {
   readonly kind: 'take'
   readonly isWrite: boolean

@@ -2,8 +2,12 @@
  * The queue for the write lock of transactions. Only the leader keeps it, and only in memory. The
  * lock prevents conflicts; safety does not depend on it, because each commit checks its own
  * results.
+ *
+ * A transaction has the lock alone, and the plain writes of all clients share it. While both kinds
+ * wait, a phase of writes alternates with a phase of transactions.
  */
-import type { Ticket } from './requests.ts'
+import type { TakeRequest, Ticket } from './requests.ts'
+import { clientOf, numberOf, ticketsBefore } from './tickets.ts'
 
 /** The write lock or a place in the queue is lost if its client is silent for this long. */
 export const leaseMs = 2000
@@ -17,41 +21,75 @@ export const renewEveryMs = 250
 /** How long a new leader waits for the client that got the write lock from its predecessor. */
 export const reservationMs: number = 2 * askEveryMs
 
+/**
+ * After a phase of writes, transactions go first for this multiple of its duration, up to a limit.
+ * They need the larger share, because they run one at a time, while writes run together.
+ */
+const transactionPhaseFactor = 4
+export const transactionPhaseMsMax = 100
+
+/** After this many phases of writes, a waiting transaction no longer lets any write go first. */
+export const yieldedPhasesMax = 3
+
 const unknownHolder: Ticket = 'unknown/'
+
+interface Waiter {
+  /** The time of the client's last request. */
+  readonly askedAt: number
+  readonly isExclusive: boolean
+  /** How many phases of writes had begun when the ticket arrived. */
+  readonly writePhasesBefore: number
+}
 
 export class WriteLockQueue {
   /** The name of the exclusive transaction that has the write lock; otherwise ''. */
   claim = ''
-  #holder: Ticket | null = null
-  #expiresAt = 0
-  /** The waiting plain writes in arrival order, each with the time of its client's last request. */
-  readonly #waitingWrites = new Map<Ticket, number>()
-  readonly #waitingTransactions = new Map<Ticket, number>()
+  /** The end of each holder's lease. Only a phase of writes has several holders. */
+  readonly #holders = new Map<Ticket, number>()
+  /** The waiting tickets, in arrival order. */
+  readonly #waitingWrites = new Map<Ticket, Waiter>()
+  readonly #waitingTransactions = new Map<Ticket, Waiter>()
+  /** Null unless plain writes have the lock. */
+  #writePhaseBeganAt: number | null = null
+  #writePhaseCount = 0
+  #transactionPhaseEndsAt = -Infinity
   /** A clock that skips this server's pauses, during which no client could renew a lease. */
   #nowMs = 0
   #lastCallAt: number | null = null
 
-  get holder(): Ticket | null {
-    return this.#holder
+  get holders(): Ticket[] {
+    return [...this.#holders.keys()]
+  }
+
+  get areTransactionsWaiting(): boolean {
+    return this.#waitingTransactions.size > 0
   }
 
   /**
    * Adds a ticket to the queue, or renews its place. Returns true if the ticket has the write lock.
    */
-  take(ticket: Ticket, isWrite: boolean, atMs: number): boolean {
+  take({ ticket, isWrite, claim }: Omit<TakeRequest, 'kind'>, atMs: number): boolean {
     this.keep(ticket, atMs)
-    if (this.#holder === ticket) return true
-    if (this.#holder !== null && this.#nowMs >= this.#expiresAt) this.#dropClientOf(this.#holder)
+    if (this.isHolder(ticket)) return true
+    for (const [holder, expiresAt] of this.#holders) {
+      if (this.#nowMs >= expiresAt) this.#dropClientOf(holder)
+    }
     const queue = isWrite ? this.#waitingWrites : this.#waitingTransactions
-    queue.set(ticket, this.#nowMs)
-    if (this.#holder === null) this.#grantToNext()
-    return this.#holder === ticket
+    const writePhasesBefore = queue.get(ticket)?.writePhasesBefore ?? this.#writePhaseCount
+    queue.set(ticket, { askedAt: this.#nowMs, isExclusive: Boolean(claim), writePhasesBefore })
+    this.#grantIfPossible()
+    return this.isHolder(ticket)
   }
 
   /** Whether an exclusive transaction has the write lock, and its lease has not ended. */
   isExclusive(atMs: number): boolean {
     this.#advanceClock(atMs)
-    return this.claim !== '' && this.#nowMs < this.#expiresAt
+    const [expiresAt = 0] = this.#holders.values()
+    return this.claim !== '' && this.#nowMs < expiresAt
+  }
+
+  isHolder(ticket: Ticket): boolean {
+    return this.#holders.has(ticket)
   }
 
   isWaiting(ticket: Ticket): boolean {
@@ -60,7 +98,7 @@ export class WriteLockQueue {
 
   keep(ticket: Ticket, atMs: number): void {
     this.#advanceClock(atMs)
-    if (this.#holder === ticket) this.#expiresAt = this.#nowMs + leaseMs
+    if (this.isHolder(ticket)) this.#holders.set(ticket, this.#nowMs + leaseMs)
   }
 
   /** Keeps the write lock free for a client that may have received it from an earlier leader. */
@@ -68,7 +106,7 @@ export class WriteLockQueue {
     this.#waitingWrites.clear()
     this.#waitingTransactions.clear()
     this.#advanceClock(atMs)
-    this.#grant(unknownHolder, reservationMs)
+    this.#grantAlone(unknownHolder, reservationMs)
   }
 
   endReservation(atMs: number): void {
@@ -78,15 +116,16 @@ export class WriteLockQueue {
   /** Grants the lock to a ticket that held it before, unless another ticket holds it now. */
   reclaim(ticket: Ticket, claim: string, atMs: number): void {
     this.#advanceClock(atMs)
-    if (this.#holder === null || this.#holder === unknownHolder) this.#grant(ticket, leaseMs)
-    if (this.#holder === ticket) this.claim = claim
+    if (this.#holders.size === 0 || this.isHolder(unknownHolder)) this.#grantAlone(ticket, leaseMs)
+    if (this.isHolder(ticket)) this.claim = claim
   }
 
   leave(ticket: Ticket, atMs: number): void {
     this.#advanceClock(atMs)
     this.#waitingWrites.delete(ticket)
     this.#waitingTransactions.delete(ticket)
-    if (this.#holder === ticket) this.#grantToNext()
+    this.#holders.delete(ticket)
+    this.#grantIfPossible()
   }
 
   #advanceClock(atMs: number): void {
@@ -99,28 +138,77 @@ export class WriteLockQueue {
 
   /** Drops all tickets of a silent client, since each could block the queue for another lease. */
   #dropClientOf(holder: Ticket): void {
-    const client = holder.slice(0, holder.lastIndexOf('/') + 1)
+    const client = clientOf(holder)
     for (const queue of [this.#waitingWrites, this.#waitingTransactions]) {
       for (const ticket of queue.keys()) if (ticket.startsWith(client)) queue.delete(ticket)
     }
-    this.#holder = null
+    this.#holders.delete(holder)
   }
 
-  #grant(ticket: Ticket | null, forMs: number): void {
-    this.#holder = ticket
-    this.#expiresAt = this.#nowMs + forMs
-    this.claim = ''
+  #grantIfPossible(): void {
+    if (this.#holders.size === 0) this.#grantToNext()
+    else if (this.#writePhaseBeganAt !== null && !this.areTransactionsWaiting) this.#grantToWrites()
   }
 
   #grantToNext(): void {
-    this.#grant(null, 0)
-    for (const queue of [this.#waitingWrites, this.#waitingTransactions]) {
-      for (const [ticket, askedAt] of queue) {
-        queue.delete(ticket)
-        if (this.#nowMs - askedAt >= leaseMs) continue
-        this.#grant(ticket, leaseMs)
-        return
-      }
+    this.claim = ''
+    this.#endWritePhase()
+    for (const [ticket, waiter] of this.#waitingWrites) {
+      if (this.#isSilent(waiter)) this.#waitingWrites.delete(ticket)
     }
+    const areWritesDue = this.#waitingWrites.size > 0 && this.#nowMs > this.#transactionPhaseEndsAt
+    if (!areWritesDue) this.#grantToTransaction()
+    if (this.#holders.size > 0 || this.#waitingWrites.size === 0) return
+    this.#writePhaseBeganAt = this.#nowMs
+    this.#writePhaseCount += 1
+    this.#grantToWrites()
+  }
+
+  #endWritePhase(): void {
+    if (this.#writePhaseBeganAt === null) return
+    const shareMs = transactionPhaseFactor * (this.#nowMs - this.#writePhaseBeganAt)
+    this.#transactionPhaseEndsAt = this.#nowMs + Math.min(shareMs, transactionPhaseMsMax)
+    this.#writePhaseBeganAt = null
+  }
+
+  #grantToWrites(): void {
+    for (const ticket of this.#waitingWrites.keys())
+      this.#holders.set(ticket, this.#nowMs + leaseMs)
+    this.#waitingWrites.clear()
+  }
+
+  /** Grants the lock to the first waiting transaction, unless writes must precede it. */
+  #grantToTransaction(): void {
+    for (const [ticket, waiter] of this.#waitingTransactions) {
+      if (this.#isSilent(waiter)) {
+        this.#waitingTransactions.delete(ticket)
+        continue
+      }
+      if (!this.#yieldsToWrites(ticket, waiter)) this.#grantAlone(ticket, leaseMs)
+      return
+    }
+  }
+
+  /**
+   * Whether a transaction must follow a waiting write: one that its own program has called earlier,
+   * or any write if the transaction is exclusive, since it could outlast the write's timeout.
+   */
+  #yieldsToWrites(transaction: Ticket, { isExclusive, writePhasesBefore }: Waiter): boolean {
+    if (this.#writePhaseCount - writePhasesBefore >= yieldedPhasesMax) return false
+    const isEarlier = (writes: Ticket): boolean =>
+      clientOf(writes) === clientOf(transaction) && ticketsBefore(writes) < numberOf(transaction)
+    return [...this.#waitingWrites.keys()].some((writes) => isExclusive || isEarlier(writes))
+  }
+
+  #grantAlone(ticket: Ticket, forMs: number): void {
+    this.#waitingTransactions.delete(ticket)
+    this.#holders.clear()
+    this.#holders.set(ticket, this.#nowMs + forMs)
+    this.#writePhaseBeganAt = null
+    this.claim = ''
+  }
+
+  #isSilent({ askedAt }: Waiter): boolean {
+    return this.#nowMs - askedAt >= leaseMs
   }
 }

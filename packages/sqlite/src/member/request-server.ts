@@ -64,7 +64,7 @@ export class RequestServer {
       case 'leave':
         if (request.claim !== undefined) this.#lockQueue.endReservation(this.#now())
         this.#lockQueue.leave(request.ticket, this.#now())
-        this.#wakeHolder()
+        this.#wakeHolders()
         this.trials.end(request.ticket)
         return null
       case 'end':
@@ -142,22 +142,24 @@ export class RequestServer {
     // Every transaction sets the hold flag. If it is clear, no earlier leader's lock is still held.
     if (!this.isHeld()) lockQueue.endReservation(this.#now())
     const isNew = !lockQueue.isWaiting(ticket)
-    if (!lockQueue.take(ticket, isWrite, this.#now())) {
-      this.#wakeHolder()
+    const isGranted = lockQueue.take({ ticket, isWrite, claim }, this.#now())
+    this.#wakeHolders()
+    if (!isGranted) {
       // Answer a write's first request at once, so one with a short timeout can decide to go ahead.
       if (!isNew || (!isWrite && lockQueue.claim === '')) await this.#waitForLock(ticket)
       const isNamed = lockQueue.claim !== '' && claim !== undefined
-      if (lockQueue.holder !== ticket) return isNamed ? { behind: lockQueue.claim } : 'wait'
+      if (!lockQueue.isHolder(ticket)) return isNamed ? { behind: lockQueue.claim } : 'wait'
     }
     lockQueue.claim = claim ?? ''
-    return [this.#host.index(), this.#host.runtime.wallClock(), this.isHeld()]
+    const dateMs = this.#host.runtime.wallClock()
+    return [this.#host.index(), dateMs, this.isHeld(), lockQueue.areTransactionsWaiting]
   }
 
   #renewLock(ticket: Ticket, claim: string | undefined): KeepAnswer {
     if (!this.#isLeader()) return 'notLeader'
     if (claim !== undefined) this.#lockQueue.reclaim(ticket, claim, this.#now())
     this.#lockQueue.keep(ticket, this.#now())
-    return this.#lockQueue.holder === ticket && !this.isHeld() ? 'notHeld' : null
+    return this.#lockQueue.isHolder(ticket) && !this.isHeld() ? 'notHeld' : null
   }
 
   #waitForLock(ticket: Ticket): Promise<void> {
@@ -173,8 +175,7 @@ export class RequestServer {
     })
   }
 
-  #wakeHolder(): void {
-    const { holder } = this.#lockQueue
-    if (holder !== null) this.#lockWaiters.get(holder)?.()
+  #wakeHolders(): void {
+    for (const holder of this.#lockQueue.holders) this.#lockWaiters.get(holder)?.()
   }
 }

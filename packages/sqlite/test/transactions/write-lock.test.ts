@@ -53,6 +53,41 @@ test('the lock passes at once to the waiting writes, and then to each transactio
   expect(await texts()).toBe('holder,a,a2,b,first,second')
 })
 
+test('writes with a trial, and those behind them, run between the same two transactions', async () => {
+  const { copy, clock, client, member, texts } = await open()
+  const tx = await client.begin(endless)
+  const tried = "INSERT INTO t SELECT ? WHERE 'a' LIKE 'a'"
+  const writes = [tried, insert, tried, tried].map((sql, at) => member.run(sql, [`w${at}`]))
+  const next = copy.connect().transaction((one) => one.run(insert, ['next']))
+  await clock.sleep(1000)
+  await Promise.all([tx.commit(), next, ...writes])
+  expect(await texts()).toBe('w0,w1,w2,w3,next')
+})
+
+test('a long trial keeps a transaction waiting for half a second at most', async () => {
+  const { copy, clock, client, member } = await open()
+  copy.slowDownTrials()
+  const tx = await client.begin(endless)
+  const slow = member.run("INSERT INTO t VALUES ('takes 3000 ms' LIKE 'a')")
+  const next = copy.connect().transaction(() => {})
+  await clock.sleep(1000)
+  expect(await clock.timeOf(Promise.all([tx.commit(), next]))).toBe(500)
+  await slow
+})
+
+test('writes set the flag again only if a transaction waits', async () => {
+  const { copy, clock, client, member, requests } = await open()
+  const tx = await client.begin(endless)
+  const propose = vi.fn(copy.route.propose)
+  const waiting = [member.run(insert, ['a']), copy.connect({ propose }).transaction(() => {})]
+  await clock.sleep(100)
+  await Promise.all([tx.commit(), ...waiting])
+  expect(propose).not.toHaveBeenCalled()
+  await member.run(insert, ['b'])
+  await clock.sleep(100)
+  expect(requests.isHeld()).toBe(false)
+})
+
 test('writes wait for an exclusive lock before the log, or fail with its name', async () => {
   const { copy, clock, client, member, requests, texts } = await open()
   const tx = await client.begin({ exclusive: 'the import' })
@@ -220,7 +255,7 @@ test('only a client without a copy keeps asking during the trial of a write', as
   const slow = "INSERT INTO t VALUES ('takes 600 ms' LIKE 'a')"
   await client.run(slow)
   await clock.sleep(1000)
-  expect(sent()).toEqual(['judge', 'take', 'leave', 'write', 'keep', 'keep'])
+  expect(sent()).toEqual(['judge', 'take', 'write', 'leave', 'keep', 'keep'])
   await member.run(slow)
   expect(sent()).not.toContain('keep')
   const abort = new AbortController()

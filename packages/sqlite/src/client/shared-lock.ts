@@ -1,0 +1,91 @@
+/**
+ * One client's share of the write lock, for its plain writes. The client keeps the lock for all
+ * writes that were called before the grant, including those that still need a trial or wait behind
+ * one. Otherwise each trial would wait for another transaction.
+ */
+import type { Grant, Ticket } from '../engine/requests.ts'
+import { leaseMs } from '../engine/write-lock-queue.ts'
+import type { Route } from './route.ts'
+import { holdWrites, releaseWriteLock } from './write-lock.ts'
+
+/** Writes keep the lock for as long as they have waited for it, within these limits. */
+const keepMsMin = 100
+const keepMsMax = leaseMs / 4
+
+export class SharedLock {
+  /** Whether this client has the lock, and transactions were waiting when it was granted. */
+  areTransactionsWaiting = false
+  readonly #route: Route
+  readonly #ticket: Ticket
+  readonly #askedAt: number
+  /** The numbers of the unsent writes for which the lock is kept. */
+  #keptFor = new Set<number>()
+  #keptUntil = -Infinity
+  #cancelTimer = (): void => {}
+  #userCount = 0
+  #isHoldScheduled = false
+
+  constructor(route: Route, ticket: Ticket) {
+    this.#route = route
+    this.#ticket = ticket
+    this.#askedAt = route.runtime.now()
+  }
+
+  /** Keeps the granted lock until these writes have been sent, or their time is over. */
+  keepFor(writes: Iterable<number>, [, , , areTransactionsWaiting]: Grant): void {
+    // A leader of an earlier release always prefers writes, so its transactions could starve.
+    if (areTransactionsWaiting === undefined) return
+    const { runtime } = this.#route
+    const keepMs = Math.min(Math.max(runtime.now() - this.#askedAt, keepMsMin), keepMsMax)
+    this.areTransactionsWaiting = areTransactionsWaiting
+    this.#keptFor = new Set(writes)
+    this.#keptUntil = runtime.now() + keepMs
+    this.#cancelTimer = runtime.after(keepMs, () => this.stopKeeping())
+  }
+
+  isKeptFor(write: number): boolean {
+    // Read the clock, because the timer is late after a pause of the process.
+    return this.#keptFor.has(write) && this.#route.runtime.now() < this.#keptUntil
+  }
+
+  stopKeepingFor(write: number): void {
+    if (this.#keptFor.delete(write)) this.#releaseIfUnused()
+  }
+
+  stopKeeping(): void {
+    for (const write of this.#keptFor) this.stopKeepingFor(write)
+  }
+
+  /** Keeps the lock, or the place in its queue, until `work` has ended. */
+  async use<Result>(work: () => Promise<Result>): Promise<Result> {
+    this.#userCount += 1
+    try {
+      return await work()
+    } finally {
+      this.#userCount -= 1
+      this.#releaseIfUnused()
+    }
+  }
+
+  /**
+   * Sends the hold flag right behind the writes of this turn of the event loop, which clear it. The
+   * next transaction would need two round trips to set the flag itself.
+   */
+  restoreHoldFlag(): void {
+    if (!this.areTransactionsWaiting || this.#isHoldScheduled) return
+    this.#isHoldScheduled = true
+    void this.use(async () => {
+      await new Promise<void>((resolve) => this.#route.runtime.soon(resolve))
+      this.#isHoldScheduled = false
+      // Ignore a failure: a transaction that finds the flag clear sets it.
+      await holdWrites(this.#route, { timeoutMs: keepMsMax }).catch(() => {})
+    })
+  }
+
+  #releaseIfUnused(): void {
+    if (this.#userCount > 0 || this.#keptFor.size > 0) return
+    this.areTransactionsWaiting = false
+    this.#cancelTimer()
+    releaseWriteLock(this.#route, this.#ticket)
+  }
+}

@@ -1,0 +1,24 @@
+/**
+ * The tickets of the write lock. `web/7` is the seventh ticket of the client `web`. The ticket of
+ * plain writes also states their place among that client's transactions: the writes of `web/7>4`
+ * were all called after the tickets up to `web/4` were made. That number is part of the ticket,
+ * because servers of earlier releases reject a request with an unknown field.
+ */
+import type { Ticket } from './requests.ts'
+
+export function ticketOfWrites(ticket: Ticket, ticketsBefore: number): Ticket {
+  return `${ticket}>${ticketsBefore}`
+}
+
+export function clientOf(ticket: Ticket): string {
+  return ticket.slice(0, ticket.lastIndexOf('/') + 1)
+}
+
+export function numberOf(ticket: Ticket): number {
+  return Number.parseInt(ticket.slice(clientOf(ticket).length), 10)
+}
+
+/** Returns how many tickets preceded these writes; 0 for a client of an earlier release. */
+export function ticketsBefore(writes: Ticket): number {
+  return Number(/>(\d+)$/.exec(writes)?.[1] ?? 0)
+}
