@@ -55,9 +55,10 @@ export function handleLegacyResponse(raft: RaftState, peer: Peer, success: boole
   peer.probing = false
   // The send time is unknown, so the answer counts as contact, but does not extend a lease.
   peer.contactAt = raft.now
-  // If there are more answers than requests, some were duplicates.
-  if (peer.answeredThrough < peer.nextRequestId - 1) peer.answeredThrough += 1
   if (success) {
+    // Only a success confirms reads. A refusal may answer a request of an earlier term, which this
+    // leader has not counted. If there are more successes than requests, some were duplicates.
+    if (peer.answeredThrough < peer.nextRequestId - 1) peer.answeredThrough += 1
     peer.backUpStep = 1
     peer.refusalsAtMatch = 0
     peer.matched(peer.credit.succeeded(), peer.nextRequestId)
