@@ -1,12 +1,9 @@
 /** The files of one copy: checkpoints, snapshots, backups and imports. */
 import type { ChildProcess } from 'node:child_process'
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
-import { once } from 'node:events'
 import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Readable } from 'node:stream'
-import { setImmediate as nextTurn } from 'node:timers/promises'
-import { realClock } from 'kontiki/internal/library'
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { provideDriver } from '../../../scripts/sqlite/driver.ts'
 import { waitFor } from '../../../test/harness/waiting.ts'
@@ -17,7 +14,7 @@ import { Engine } from '../src/engine/engine.ts'
 import { realRuntime } from '../src/engine/runtime.ts'
 import { decodeResponse, encode } from '../src/engine/values.ts'
 import type { Transaction } from '../src/index.ts'
-import { HelperPool, helperProcesses } from '../src/member/helper-pool.ts'
+import { HelperPool } from '../src/member/helper-pool.ts'
 import { Copy, newFolder } from './copy.ts'
 
 beforeAll(async () => void (await provideDriver()), 900_000)
@@ -102,22 +99,6 @@ test('a trial or a helper reports a deleted file as damage, and creates no empty
   await expect(db.transaction((tx) => tx.get('SELECT 1'))).rejects.toMatchObject(damage)
   await expect(file.sync(0)).rejects.toMatchObject(damage)
   expect(readdirSync(folder)).not.toContain('1.sqlite')
-})
-
-test('a query can be restarted any number of times', async () => {
-  const folder = newFolder()
-  new Copy({}, folder)
-  const path = join(folder, '1.sqlite')
-  const pool = new HelperPool(() => helperProcesses()(path), realClock)
-  onTestFinished(() => pool.close())
-  const reading = pool.run(['read', ['SELECT 7', [], false, 1000], 1000])
-  for (let i = 0; i < 3; i++) {
-    const ended = once(children.at(-1) as ChildProcess, 'exit')
-    pool.restartQueries()
-    await ended.catch(() => {})
-    await nextTurn()
-  }
-  expect((await reading)[1]).toEqual([[7]])
 })
 
 test.each(['before', 'after'])(

@@ -3,7 +3,7 @@
  * end of its process can stop a running statement.
  */
 
-import { type CallClock, packageFile } from 'kontiki/internal/library'
+import { type CallClock, onAbort, packageFile } from 'kontiki/internal/library'
 import type { DriverName } from '../engine/driver.ts'
 import { SqlError } from '../engine/errors.ts'
 import type { Reply } from './helper-jobs.ts'
@@ -41,7 +41,12 @@ export class HelperPool {
   readonly #helpers = new Set<Helper>()
   readonly #idleHelpers = new Map<Helper, () => void>()
   readonly #readingHelpers = new Set<Helper>()
-  readonly #helperWaiters = new Set<() => void>()
+  /** The queries beyond `queriesMax`. */
+  readonly #slotWaiters = new Waiters<void>()
+  /** The queries that may run, but have found no idle helper. */
+  readonly #helperWaiters = new Waiters<Helper>()
+  /** The number of helpers that are starting for those queries. */
+  #startingCount = 0
   /**
    * The helper that applied the last entry. It is kept free of queries: otherwise the next entry
    * would wait for a new process, and a leader that applies entries late hands over its leadership.
@@ -87,13 +92,11 @@ export class HelperPool {
   ): Promise<ReturnType<Jobs['read']>> {
     signal.throwIfAborted()
     if (this.#queryCount < queriesMax) this.#queryCount += 1
-    else await this.#waitForHelper(signal)
+    else await this.#slotWaiters.wait(signal)
     try {
       return await this.run(['read', ...args], signal)
     } finally {
-      const [next] = this.#helperWaiters
-      if (next === undefined) this.#queryCount -= 1
-      else next()
+      if (!this.#slotWaiters.serve()) this.#queryCount -= 1
     }
   }
 
@@ -110,7 +113,10 @@ export class HelperPool {
 
   async #attempt(job: unknown[], signal?: AbortSignal): Promise<Reply> {
     signal?.throwIfAborted()
-    const child = this.#takeOrStartHelper(job[0] === 'read' ? this.#applier : null)
+    const child =
+      job[0] === 'read'
+        ? (this.#takeIdleHelper(this.#applier) ?? (await this.#waitForHelper(signal)))
+        : this.#takeOrStartHelper()
     if (job[0] === 'apply') this.#applier = child
     if (job[0] === 'read') this.#readingHelpers.add(child)
     const reply = await child.run(job, signal).catch((error) => {
@@ -128,29 +134,36 @@ export class HelperPool {
 
   #makeIdle(child: Helper): void {
     if (!child.isUsable) return
+    if (child !== this.#applier && this.#helperWaiters.serve(child)) return
     this.#idleHelpers.set(
       child,
       this.#clock.after(idleTimeoutMs, () => this.#take(child).kill(), true),
     )
   }
 
-  #takeOrStartHelper(except: Helper | null = null): Helper {
-    if (this.#isClosed) throw new Error('the database is closed')
-    const idle = [...this.#idleHelpers.keys()].filter((one) => one !== except)
-    return this.#take(idle.find((one) => one === this.#applier) ?? idle.at(-1) ?? this.#start())
+  #takeOrStartHelper(): Helper {
+    return this.#takeIdleHelper(null) ?? this.#start()
   }
 
-  #waitForHelper(signal: AbortSignal): Promise<void> {
-    return new Promise((resolve, reject) => {
-      const end = (): void => {
-        this.#helperWaiters.delete(end)
-        signal.removeEventListener('abort', end)
-        if (signal.aborted) reject(signal.reason)
-        else resolve()
-      }
-      this.#helperWaiters.add(end)
-      signal.addEventListener('abort', end)
-    })
+  #takeIdleHelper(except: Helper | null): Helper | undefined {
+    if (this.#isClosed) throw new Error('the database is closed')
+    const idle = [...this.#idleHelpers.keys()].filter((one) => one !== except)
+    const child = idle.find((one) => one === this.#applier) ?? idle.at(-1)
+    return child && this.#take(child)
+  }
+
+  /** Resolves with the first helper that is free: a new one, or one that has finished its job. */
+  #waitForHelper(signal?: AbortSignal): Promise<Helper> {
+    if (this.#startingCount <= this.#helperWaiters.size) {
+      const child = this.#start()
+      this.#startingCount += 1
+      void child.started.then(() => {
+        this.#startingCount -= 1
+        // A query also gets a helper that has failed to start, and so reports that failure.
+        if (!this.#helperWaiters.serve(child)) this.#makeIdle(child)
+      })
+    }
+    return this.#helperWaiters.wait(signal)
   }
 
   #take(child: Helper): Helper {
@@ -164,6 +177,38 @@ export class HelperPool {
     this.#helpers.add(child)
     void child.ended.then(() => this.#helpers.delete(this.#take(child)))
     return child
+  }
+}
+
+/** Calls that wait for a value, in the order of their arrival. */
+class Waiters<Value> {
+  readonly #receivers = new Set<(value: Value) => void>()
+
+  get size(): number {
+    return this.#receivers.size
+  }
+
+  wait(signal?: AbortSignal): Promise<Value> {
+    return new Promise((resolve, reject) => {
+      const receive = (value: Value): void => {
+        stopListening()
+        resolve(value)
+      }
+      this.#receivers.add(receive)
+      const stopListening = onAbort(signal, () => {
+        this.#receivers.delete(receive)
+        reject(signal?.reason)
+      })
+    })
+  }
+
+  /** Passes a value to the first call. Returns false if none waits. */
+  serve(value: Value): boolean {
+    const [receive] = this.#receivers
+    if (receive === undefined) return false
+    this.#receivers.delete(receive)
+    receive(value)
+    return true
   }
 }
 

@@ -19,6 +19,9 @@ const startTimeoutMs = 30_000
 export class HelperProcess {
   /** Resolves when no process runs any more, and none will be started. */
   readonly ended: Promise<void>
+  /** Resolves when the process is ready for jobs, or has failed to start. */
+  readonly started: Promise<void>
+  #onStarted = (): void => {}
   #child: ChildProcess | null = null
   #isReady = false
   #jobCount = 0
@@ -28,6 +31,9 @@ export class HelperProcess {
   #failure: Error | null = null
 
   constructor(program: URL, args: readonly string[]) {
+    this.started = new Promise((resolve) => {
+      this.#onStarted = resolve
+    })
     this.ended = this.#startWithRetries(fileURLToPath(program), args)
   }
 
@@ -78,6 +84,7 @@ export class HelperProcess {
     // In Jest, system errors come from another realm, and fail `instanceof Error`.
     this.#failure = failure instanceof Error ? failure : new Error(String(failure))
     for (const { end } of this.#jobs.values()) end(this.#failure)
+    this.#onStarted()
   }
 
   /** Resolves with the reason why the process has ended, or has not started. */
@@ -107,6 +114,7 @@ export class HelperProcess {
         if (message?.kontiki !== 'ready' || child.killed) return
         clearTimeout(timer)
         this.#isReady = true
+        this.#onStarted()
         for (const [number, { job }] of this.#jobs) this.#send(number, job)
       })
     })

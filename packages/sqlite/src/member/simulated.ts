@@ -67,6 +67,7 @@ function definitionOf(runner: DefinedRunner): DatabaseDefinition | undefined {
 }
 
 class SimulatedChild implements Helper {
+  readonly started = Promise.resolve()
   readonly ended: Promise<void>
   readonly #jobs: HelperJobs
   readonly #process: SimulatedProcess
