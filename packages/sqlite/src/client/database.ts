@@ -38,6 +38,7 @@ import {
 } from '../engine/values.ts'
 import type { WriteCommand } from './estimator.ts'
 import { OuterWrites, type WriteResults } from './outer-writes.ts'
+import { RemoteQueries } from './remote-queries.ts'
 import { activateRevision3, catchUp, type Route, startDeadline } from './route.ts'
 import { checkMigrations, checkSchema, currentSchema, schemaOfFile } from './schema-check.ts'
 import { noParams, Statements } from './statements.ts'
@@ -85,6 +86,7 @@ export class Database extends Statements {
   readonly #route: Route
   readonly #lockClient: WriteLockClient
   readonly #writer: Writer
+  readonly #remoteQueries: RemoteQueries
   readonly #outerWrites = new OuterWrites()
   readonly #migrations: readonly string[]
   /** Whether each recent SQL text is a query. */
@@ -104,6 +106,7 @@ export class Database extends Statements {
     this.#route = route
     this.#lockClient = new WriteLockClient(route)
     this.#writer = new Writer(route, this.#lockClient)
+    this.#remoteQueries = new RemoteQueries(route)
     this.#migrations = migrations
     this.#isMigrated =
       this.#countAppliedMigrations(route.copy?.migrated ?? []) === migrations.length
@@ -294,9 +297,7 @@ export class Database extends Statements {
 
   async #query(query: Uint8Array, settings: QuerySettings): Promise<PackedTable> {
     const route = this.#route
-    if (route.copy === null) {
-      return decodeResponse(await route.query(query, settings)) as PackedTable
-    }
+    if (route.copy === null) return await this.#remoteQueries.run(query, settings)
     const isLinearizable = (settings.consistency ?? 'linearizable') === 'linearizable'
     if (isLinearizable && route.copy.readLatest) return route.copy.readLatest(query, settings)
     if (settings.consistency !== 'stale') await catchUp(route, settings)

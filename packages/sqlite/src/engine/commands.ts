@@ -3,7 +3,7 @@
 import { createHash } from 'node:crypto'
 import { isBytes } from 'kontiki/internal/base/realms.js'
 import type { Position } from './checksum.ts'
-import { decode, malformed } from './values.ts'
+import { decode, encode, malformed } from './values.ts'
 
 export type Step = readonly [sql: string, params: unknown, expectRows: number | null]
 
@@ -123,7 +123,23 @@ export function decodeCommand(bytes: Uint8Array): Command {
 }
 
 export function decodeQuery(bytes: Uint8Array): Query {
-  const query = decode(bytes)
+  return checkedQuery(decode(bytes))
+}
+
+/** Wraps an encoded query with an id that is unique to one call. */
+export function withQueryId(id: string, query: Uint8Array): Uint8Array {
+  return encode([id, query])
+}
+
+/** Decodes a client's query, with or without an id. */
+export function decodeClientQuery(bytes: Uint8Array): { id: string | null; query: Query } {
+  const value = decode(bytes)
+  if (!matchesShape(value, [isText, isBytes])) return { id: null, query: checkedQuery(value) }
+  const [id, query] = value as [string, Uint8Array]
+  return { id, query: decodeQuery(query) }
+}
+
+function checkedQuery(query: unknown): Query {
   if (!matchesShape(query, [isText, isAny, isAny, isCount])) throw malformed()
   return query as Query
 }

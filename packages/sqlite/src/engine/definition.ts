@@ -25,6 +25,11 @@ export interface DatabaseDefinition {
    * Default: 30,000.
    */
   readonly trialTimeoutMs?: number | undefined
+  /**
+   * How much memory a query may take on this member before it fails with `TOO_MUCH_WORK`. Writes
+   * have no such limit. Default: 384 MiB.
+   */
+  readonly queryMemoryBytesMax?: number | undefined
 }
 
 export const definitionNames = [
@@ -33,10 +38,13 @@ export const definitionNames = [
   'skipEntry',
   'driver',
   'trialTimeoutMs',
+  'queryMemoryBytesMax',
 ] as const
 
 export function checkDefinition(definition: DatabaseDefinition): void {
-  const { migrations, procedures, skipEntry, driver, trialTimeoutMs } = definition
+  const { migrations, procedures, skipEntry, driver, trialTimeoutMs, queryMemoryBytesMax } =
+    definition
+  if (queryMemoryBytesMax !== undefined) checkCount('queryMemoryBytesMax', queryMemoryBytesMax)
   if (trialTimeoutMs !== undefined) checkCount('trialTimeoutMs', trialTimeoutMs)
   if (driver !== undefined && driver !== 'node:sqlite' && driver !== 'better-sqlite3') {
     throw new OptionError('driver', "must be 'node:sqlite' or 'better-sqlite3'")

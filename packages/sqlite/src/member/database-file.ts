@@ -25,7 +25,7 @@ import {
 import { onAbort, warnOnce } from 'kontiki/internal/library'
 import { describeBuild } from '../engine/builds.ts'
 import type { Position } from '../engine/checksum.ts'
-import { decodeCommand, decodeQuery, type Query } from '../engine/commands.ts'
+import { decodeClientQuery, decodeCommand, decodeQuery, type Query } from '../engine/commands.ts'
 import type { DatabaseDefinition } from '../engine/definition.ts'
 import { Engine, internalTablesSql, reportsMax } from '../engine/engine.ts'
 import { codeOf, mayBeLocalFailure, SqlError } from '../engine/errors.ts'
@@ -105,6 +105,8 @@ export class DatabaseFile implements DiskState {
   /** Aborts when a snapshot replaces the file, whose failures then need no confirmation. */
   #restored = new AbortController()
   readonly #queryGate: QueryGate
+  /** The queries of clients that run in helpers, by their ids. */
+  readonly #runningQueries = new Map<string, Promise<PackedTable>>()
   /** True while a snapshot reads the file, so that no checkpoint may change it. */
   #isPinnedBySnapshot = false
   #checkpointAtBytes = walBytesMax
@@ -120,7 +122,7 @@ export class DatabaseFile implements DiskState {
 
   constructor(directory: string, settings: FileSettings) {
     // Throws in a bundle, which has neither the driver nor the program of the helpers.
-    this.#startHelper = settings.startHelper ?? helperProcesses(settings.driver)
+    this.#startHelper = settings.startHelper ?? helperProcesses(settings)
     this.runtime = settings.runtime ?? realRuntime
     this.#queryGate = new QueryGate(this.runtime)
     this.#directory = directory
@@ -241,11 +243,21 @@ export class DatabaseFile implements DiskState {
       throw withSystemCode(error)
     }
     try {
-      const table = this.read(decodeQuery(bytes), resultBytesMax)
+      const table = this.#readOnce(bytes)
       return table instanceof Promise ? table.then(encodeTable).catch(failed) : encodeTable(table)
     } catch (error) {
       return failed(error)
     }
+  }
+
+  /** Runs a client's query. A repeated request shares the result of the one that still runs. */
+  #readOnce(bytes: Uint8Array): PackedTable | Promise<PackedTable> {
+    const { id, query } = decodeClientQuery(bytes)
+    if (id === null) return this.read(query, resultBytesMax)
+    const table = this.#runningQueries.get(id) ?? this.read(query, resultBytesMax)
+    if (!(table instanceof Promise)) return table
+    this.#runningQueries.set(id, table)
+    return table.finally(() => this.#runningQueries.delete(id))
   }
 
   read(query: Query, bytesMax: number, signal?: AbortSignal): PackedTable | Promise<PackedTable> {

@@ -1,16 +1,19 @@
 /** The program of a helper process: it runs the jobs of its server, one at a time. */
 import { dirname } from 'node:path'
-import { Worker } from 'node:worker_threads'
 import type { DriverName } from '../engine/driver.ts'
 import { Engine } from '../engine/engine.ts'
 import type { SqlError } from '../engine/errors.ts'
 import { HelperJobs, type Reply } from './helper-jobs.ts'
+import { Watchdog } from './helper-watchdog.ts'
+import { hasMemoryLimit } from './query-memory.ts'
 
 /** A job for a helper. The field `kontiki` marks it, since other code uses the same IPC channel. */
 export interface JobMessage {
   readonly kontiki: 'job'
   readonly number: number
   readonly job: readonly unknown[]
+  /** Absent if a deploy has replaced the files of a running server of an earlier release. */
+  readonly queryMemoryBytesMax?: number
 }
 
 export type HelperMessage =
@@ -23,13 +26,9 @@ const killSelf = (): unknown => process.kill(process.pid, 'SIGKILL')
 const [path = '', server = '', driverName] = process.argv.slice(2)
 const driver = (driverName || undefined) as DriverName | undefined
 
-// A second thread watches for the server's exit, since a statement can block the main thread.
-const parentCheck = `process.ppid === ${Number(server)} || process.kill(process.pid, "SIGKILL")`
+let watchdog: Watchdog
 try {
-  // An empty environment keeps the thread from starting the loaders in NODE_OPTIONS.
-  new Worker(`setInterval(() => ${parentCheck}, 100)`, { eval: true, env: {} })
-    .on('error', killSelf)
-    .unref()
+  watchdog = new Watchdog(Number(server), killSelf)
 } catch (error) {
   // The system has no thread left. The server starts another helper.
   if ((error as SqlError).code === 'ERR_WORKER_INIT_FAILED') killSelf()
@@ -54,6 +53,10 @@ const jobs = new HelperJobs(path, () => {
 
 process.on('message', (received: JobMessage | null) => {
   if (received?.kontiki !== 'job') return
-  send({ kontiki: 'reply', number: received.number, reply: jobs.run(received.job) })
+  const { number, job, queryMemoryBytesMax } = received
+  const run = (): Reply => jobs.run(job)
+  const isLimited = queryMemoryBytesMax !== undefined && hasMemoryLimit(job)
+  const reply = isLimited ? watchdog.limitMemory(queryMemoryBytesMax, run) : run()
+  send({ kontiki: 'reply', number, reply })
 })
 send({ kontiki: 'ready' })

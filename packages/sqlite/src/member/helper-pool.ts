@@ -4,7 +4,7 @@
  */
 
 import { type CallClock, onAbort, packageFile } from 'kontiki/internal/library'
-import type { DriverName } from '../engine/driver.ts'
+import type { DatabaseDefinition } from '../engine/definition.ts'
 import { SqlError } from '../engine/errors.ts'
 import type { Reply } from './helper-jobs.ts'
 import { HelperProcess } from './helper-process.ts'
@@ -29,10 +29,14 @@ const idleTimeoutMs = 60_000
 export type Helper = Pick<HelperProcess, keyof HelperProcess>
 
 /** Returns the function that starts the helper processes of a file. Throws in a bundle. */
-export function helperProcesses(driver?: DriverName): (path: string) => Helper {
+export function helperProcesses({
+  driver,
+  queryMemoryBytesMax,
+}: DatabaseDefinition = {}): (path: string) => Helper {
   // The path goes through `dist`, so that it also works when running from the sources.
   const program = packageFile(import.meta.url, '../../dist/member/helper-main.js', 'kontiki/sqlite')
-  return (path) => new HelperProcess(program, [path, String(process.pid), driver ?? ''])
+  return (path) =>
+    new HelperProcess(program, [path, String(process.pid), driver ?? ''], queryMemoryBytesMax)
 }
 
 export class HelperPool {

@@ -7,6 +7,7 @@ import { hasCode } from 'kontiki/internal/disk'
 import { onAbort, warnOnce } from 'kontiki/internal/library'
 import type { Reply } from './helper-jobs.ts'
 import type { HelperMessage, JobMessage } from './helper-main.ts'
+import { defaultQueryMemoryBytesMax, memoryLimitNotice, memoryLimitReply } from './query-memory.ts'
 
 /** The error codes for a temporary lack of descriptors, processes or memory. */
 const shortageCodes = ['EMFILE', 'ENFILE', 'EAGAIN', 'ENOMEM']
@@ -29,8 +30,15 @@ export class HelperProcess {
   readonly #jobs = new Map<number, { job: unknown[]; end(reply: Reply | Error): void }>()
   readonly #killed = new AbortController()
   #failure: Error | null = null
+  readonly #queryMemoryBytesMax: number
+  #hasExceededMemory = false
 
-  constructor(program: URL, args: readonly string[]) {
+  constructor(
+    program: URL,
+    args: readonly string[],
+    queryMemoryBytesMax: number = defaultQueryMemoryBytesMax,
+  ) {
+    this.#queryMemoryBytesMax = queryMemoryBytesMax
     this.started = new Promise((resolve) => {
       this.#onStarted = resolve
     })
@@ -83,6 +91,10 @@ export class HelperProcess {
     }
     // In Jest, system errors come from another realm, and fail `instanceof Error`.
     this.#failure = failure instanceof Error ? failure : new Error(String(failure))
+    const [running] = this.#jobs.values()
+    if (this.#hasExceededMemory) {
+      running?.end(memoryLimitReply(running.job, this.#queryMemoryBytesMax))
+    }
     for (const { end } of this.#jobs.values()) end(this.#failure)
     this.#onStarted()
   }
@@ -96,7 +108,7 @@ export class HelperProcess {
         execArgv: ['--no-warnings', '--max-semi-space-size=2'],
         env: helperEnvironment(process.env),
         serialization: 'advanced',
-        stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
+        stdio: ['ignore', 'pipe', 'inherit', 'ipc'],
         // Under a process manager, Windows would open a console window for each helper.
         windowsHide: true,
       } as ForkOptions)
@@ -104,7 +116,11 @@ export class HelperProcess {
       this.#child = child
       const kill = (): void => void child.kill('SIGKILL')
       const timer = setTimeout(kill, startTimeoutMs).unref()
-      child.on('error', kill).on('exit', (status, signal) => {
+      child.stdout?.on('error', kill).on('data', (output: Buffer) => {
+        this.#hasExceededMemory ||= output.includes(memoryLimitNotice)
+      })
+      // Unlike `exit`, the event `close` follows the last output.
+      child.on('error', kill).on('close', (status, signal) => {
         clearTimeout(timer)
         ended(helperEndedError(status, signal))
       })
@@ -121,8 +137,9 @@ export class HelperProcess {
   }
 
   #send(number: number, job: unknown[]): void {
+    const queryMemoryBytesMax = this.#queryMemoryBytesMax
     try {
-      this.#child?.send({ kontiki: 'job', number, job } satisfies JobMessage)
+      this.#child?.send({ kontiki: 'job', number, job, queryMemoryBytesMax } satisfies JobMessage)
     } catch (cause) {
       this.#jobs.get(number)?.end(new Error(`cannot send a job to a helper: ${cause}`, { cause }))
       void this.kill()

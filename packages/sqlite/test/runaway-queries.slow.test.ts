@@ -1,0 +1,108 @@
+/** Queries that need too much memory, and requests that a client repeats. */
+import { beforeAll, expect, onTestFinished, test, vi } from 'vitest'
+import { provideDriver } from '../../../scripts/sqlite/driver.ts'
+import { Database } from '../src/client/database.ts'
+import { decodeQuery } from '../src/engine/commands.ts'
+import { encodeError, malformed } from '../src/engine/values.ts'
+import { defineDatabase } from '../src/index.ts'
+import { HelperProcess } from '../src/member/helper-process.ts'
+import { Copy, newFolder } from './copy.ts'
+
+beforeAll(async () => void (await provideDriver()), 900_000)
+
+const migrations = [
+  `CREATE TABLE t (body); CREATE TABLE sizes (size);
+  WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 1000)
+  INSERT INTO t SELECT hex(zeroblob(100)) FROM n`,
+]
+const definition = { migrations, queryMemoryBytesMax: 20_000_000 }
+const needs200Megabytes = "SELECT length(group_concat(a.body, '')) AS size FROM t a, t b"
+const runaway = 'SELECT json_group_array(a.rowid) FROM t a, t b, t c'
+const stopped = {
+  code: 'TOO_MUCH_WORK',
+  outcome: 'notApplied',
+  message: expect.stringMatching(/20000000 bytes of memory.*queryMemoryBytesMax/),
+}
+
+/** Returns a function that counts the queries that helpers have received since this call. */
+function watchQueries(): () => number {
+  const run = vi.spyOn(HelperProcess.prototype, 'run')
+  onTestFinished(() => run.mockRestore())
+  return () => run.mock.calls.filter(([[name]]) => name === 'read').length
+}
+
+test.each([runaway, 'SELECT a.rowid FROM t a, t b, t c'])('%s is stopped once', async (sql) => {
+  const { db, file } = new Copy(definition)
+  await db.ready()
+  const queries = watchQueries()
+  await expect(file.read([sql, [], false, 60_000], 32e6)).rejects.toMatchObject(stopped)
+  expect(queries()).toBe(1)
+  expect(await db.get('SELECT count(*) AS n FROM t')).toEqual({ n: 1000 })
+})
+
+test.each([false, true])('the limit ends a transaction, thread: %s', async (thread) => {
+  // A thread needs the built files.
+  const built = new URL('../dist/index.js', import.meta.url).href
+  const { openDatabase }: typeof import('../src/index.ts') = await import(built)
+  const db = await openDatabase({ ...definition, dataDir: newFolder(), thread, timeoutMs: 60_000 })
+  onTestFinished(() => db.close())
+  const transaction = db.transaction(async (tx) => {
+    await tx.run('INSERT INTO sizes VALUES (1)')
+    await tx.get(runaway)
+  })
+  await expect(transaction).rejects.toMatchObject(stopped)
+  await db.run('INSERT INTO sizes VALUES (2)')
+  expect(await db.all('SELECT size FROM sizes')).toEqual([{ size: 2 }])
+})
+
+test('a write has no limit, in its trial or as a log entry', async () => {
+  const copy = new Copy(definition)
+  await copy.db.run(`INSERT INTO sizes ${needs200Megabytes}`)
+  expect(await copy.rows('SELECT size FROM sizes')).toEqual([[200e6]])
+})
+
+test("a member with a low limit applies the query of another member's transaction", async () => {
+  const generous = new Copy({ migrations, queryMemoryBytesMax: 1e9 })
+  await generous.db.transaction(async (tx) => {
+    const row = await tx.get(needs200Megabytes)
+    await tx.run('INSERT INTO sizes VALUES (:size)', row)
+  })
+  const strict = new Copy(definition)
+  await strict.apply(generous.log)
+  expect(await strict.rows('SELECT size FROM sizes')).toEqual([[200e6]])
+})
+
+test.each([0, -1, 1.5, '1GB'])('the limit %j is refused', (limit) => {
+  const define = () => defineDatabase({ queryMemoryBytesMax: limit as number })
+  expect(define).toThrow('queryMemoryBytesMax')
+})
+
+test('a repeated request does not run again, but an equal query of another call does', async () => {
+  const copy = new Copy(definition)
+  await copy.db.ready()
+  const query = async (bytes: Uint8Array): Promise<Uint8Array> => {
+    const [first, second] = await Promise.all([copy.file.query(bytes), copy.file.query(bytes)])
+    expect(second).toEqual(first)
+    return second
+  }
+  const db = new Database({ ...copy.route, query }, [])
+  const queries = watchQueries()
+  const rows = await Promise.all([1, 2].map(() => db.get('SELECT max(random()) FROM t')))
+  expect(rows[0]).not.toEqual(rows[1])
+  expect(queries()).toBe(2)
+})
+
+test('a client drops the ids for a server of an earlier release', async () => {
+  const copy = new Copy()
+  const query = vi.fn(async (bytes: Uint8Array) => {
+    try {
+      decodeQuery(bytes)
+    } catch {
+      return encodeError(malformed())
+    }
+    return copy.file.query(bytes)
+  })
+  const db = new Database({ ...copy.route, query }, [])
+  for (const n of [1, 2, 3]) expect(await db.get('SELECT ? AS n', [n])).toEqual({ n })
+  expect(query).toHaveBeenCalledTimes(4)
+})
