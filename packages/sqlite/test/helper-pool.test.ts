@@ -1,6 +1,6 @@
 /** Which helper runs a query, in simulated time. */
 import { onAbort, sleep } from 'kontiki/internal/library'
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import { type Helper, HelperPool } from '../src/member/helper-pool.ts'
 import { SimulatedClock } from './clock.ts'
 
@@ -31,23 +31,31 @@ function startHelper(clock: SimulatedClock): Helper {
 
 async function poolWithOneHelper() {
   const clock = new SimulatedClock()
-  const pool = new HelperPool(() => startHelper(clock), clock)
+  const start = vi.fn(() => startHelper(clock))
+  const pool = new HelperPool(start, clock)
   const query = (ms: number, { signal } = new AbortController()): Promise<number> =>
     clock.timeOf(pool.read([[String(ms), [], false, 60_000], 1000], signal))
   await query(1)
-  return { clock, pool, query }
+  return { clock, pool, query, start }
 }
 
 test('a running helper answers small queries while further helpers start', async () => {
   const { query } = await poolWithOneHelper()
-  const times = await Promise.all(Array.from({ length: 12 }, () => query(1)))
-  expect(times).toEqual([1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12])
+  const times = await Promise.all(Array.from({ length: 12 }, () => query(10)))
+  expect(times).toEqual([10, 20, 30, 40, 50, 60, 70, 80, 90, 100, 110, 120])
+})
+
+test('a brief burst of queries starts no helper', async () => {
+  const { clock, query, start } = await poolWithOneHelper()
+  await Promise.all(Array.from({ length: 12 }, () => query(1)))
+  await clock.sleep(startMs)
+  expect(start).toHaveBeenCalledOnce()
 })
 
 test('four slow queries run at once, and a fifth waits', async () => {
   const { query } = await poolWithOneHelper()
   const times = await Promise.all(Array.from({ length: 5 }, () => query(5000)))
-  expect(times).toEqual([5000, 6000, 6000, 6000, 10_000])
+  expect(times).toEqual([5000, 6025, 6025, 6025, 10_000])
 })
 
 test('a query that gives up leaves its starting helper to the next query', async () => {
@@ -56,7 +64,7 @@ test('a query that gives up leaves its starting helper to the next query', async
   const abort = new AbortController()
   clock.after(900, () => abort.abort(new Error('too late')))
   await expect(query(1, abort)).rejects.toThrow('too late')
-  expect(await query(1)).toBe(101)
+  expect(await query(1)).toBe(126)
   await slow
 })
 

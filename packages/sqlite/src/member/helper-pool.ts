@@ -25,6 +25,8 @@ export interface LentProcess {
 /** The maximum number of concurrent queries in helpers. Further queries wait. */
 const queriesMax = 4
 const idleTimeoutMs = 60_000
+/** How long queries wait for running ones before helpers are started, which costs far more. */
+const startDelayMs = 25
 
 export type Helper = Pick<HelperProcess, keyof HelperProcess>
 
@@ -47,10 +49,11 @@ export class HelperPool {
   readonly #readingHelpers = new Set<Helper>()
   /** The queries beyond `queriesMax`. */
   readonly #slotWaiters = new Waiters<void>()
-  /** The queries that may run, but have found no idle helper. */
-  readonly #helperWaiters = new Waiters<Helper>()
+  /** The queries that may run, but have found no idle helper. They get null at the close. */
+  readonly #helperWaiters = new Waiters<Helper | null>()
   /** The number of helpers that are starting for those queries. */
   #startingCount = 0
+  #cancelStarts: (() => void) | null = null
   /**
    * The helper that applied the last entry. It is kept free of queries: otherwise the next entry
    * would wait for a new process, and a leader that applies entries late hands over its leadership.
@@ -112,6 +115,8 @@ export class HelperPool {
 
   async close(): Promise<void> {
     this.#isClosed = true
+    this.#cancelStarts?.()
+    while (this.#helperWaiters.size > 0) this.#helperWaiters.serve(null)
     await Promise.all([...this.#helpers].map((child) => child.kill()))
   }
 
@@ -121,6 +126,7 @@ export class HelperPool {
       job[0] === 'read'
         ? (this.#takeIdleHelper(this.#applier) ?? (await this.#waitForHelper(signal)))
         : this.#takeOrStartHelper()
+    if (child === null) throw closedError()
     if (job[0] === 'apply') this.#applier = child
     if (job[0] === 'read') this.#readingHelpers.add(child)
     const reply = await child.run(job, signal).catch((error) => {
@@ -150,15 +156,27 @@ export class HelperPool {
   }
 
   #takeIdleHelper(except: Helper | null): Helper | undefined {
-    if (this.#isClosed) throw new Error('the database is closed')
+    if (this.#isClosed) throw closedError()
     const idle = [...this.#idleHelpers.keys()].filter((one) => one !== except)
     const child = idle.find((one) => one === this.#applier) ?? idle.at(-1)
     return child && this.#take(child)
   }
 
   /** Resolves with the first helper that is free: a new one, or one that has finished its job. */
-  #waitForHelper(signal?: AbortSignal): Promise<Helper> {
-    if (this.#startingCount <= this.#helperWaiters.size) {
+  #waitForHelper(signal?: AbortSignal): Promise<Helper | null> {
+    const helper = this.#helperWaiters.wait(signal)
+    if (this.#readingHelpers.size === 0) this.#startForWaiters()
+    else {
+      this.#cancelStarts ??= this.#clock.after(startDelayMs, () => {
+        this.#cancelStarts = null
+        this.#startForWaiters()
+      })
+    }
+    return helper
+  }
+
+  #startForWaiters(): void {
+    while (this.#startingCount < this.#helperWaiters.size) {
       const child = this.#start()
       this.#startingCount += 1
       void child.started.then(() => {
@@ -167,7 +185,6 @@ export class HelperPool {
         if (!this.#helperWaiters.serve(child)) this.#makeIdle(child)
       })
     }
-    return this.#helperWaiters.wait(signal)
   }
 
   #take(child: Helper): Helper {
@@ -214,6 +231,10 @@ class Waiters<Value> {
     receive(value)
     return true
   }
+}
+
+function closedError(): Error {
+  return new Error('the database is closed')
 }
 
 function valueOrThrow(reply: Reply): unknown {
