@@ -97,7 +97,8 @@ export class SimulatedFiles {
       apply: (batch, done) => fails(done) || port.apply(batch, inProcess(done)),
       query: (query, done) => port.query(query, inProcess(done)),
       sync: (index, done) => fails(done) || port.sync(index, inProcess(done, true)),
-      snapshot: (done, isForMember) => port.snapshot(inProcess(done, true), isForMember),
+      snapshot: (done, isForMember, forgetThrough) =>
+        port.snapshot(inProcess(done, true), isForMember, forgetThrough),
       restore: (chunks, done) => port.restore(chunks, inProcess(done, true)),
       stamp: () => {
         const seed = Uint8Array.from({ length: 16 }, () => disk.random.integer(0, 255))

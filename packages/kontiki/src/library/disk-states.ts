@@ -114,8 +114,11 @@ export function portOf(state: DiskState, pause: () => Promise<void> = nextTurn):
         () => state.sync(forgetThrough),
         (ended) => done(withFileCheck(state, ended)),
       ),
-    snapshot: (done, isForMember) =>
-      runWithCallback(async () => toStateStream(await state.snapshot(isForMember)), done),
+    snapshot: (done, isForMember, forgetThrough) =>
+      runWithCallback(
+        async () => toStateStream(await state.snapshot(isForMember, forgetThrough)),
+        done,
+      ),
     restore: (chunks, done) => {
       runWithCallback(
         () => state.restore(withPauses(chunks, pause)).then(() => state.stored()),

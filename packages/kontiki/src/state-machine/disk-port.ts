@@ -54,7 +54,7 @@ export interface DiskPort {
   apply(batch: DiskBatch, done: Done<readonly Uint8Array[]>): void
   query(query: Uint8Array, done: Done<Uint8Array>): void
   sync(forgetThrough: LogIndex, done: Done<void>): void
-  snapshot(done: Done<StateStream>, isForMember?: boolean): void
+  snapshot(done: Done<StateStream>, isForMember?: boolean, forgetThrough?: LogIndex): void
   /** Replaces the files by a snapshot. Reads at most one chunk per turn of the event loop. */
   restore(chunks: Iterable<Uint8Array>, done: Done<StoredCommands>): void
   comparedIndex?(): LogIndex | null

@@ -346,7 +346,7 @@ export class DiskRunner extends Runner {
         this.#readNextChunk(taking)
       }
     })
-    this.#port.snapshot(done, this.host.isCopyForMember)
+    this.#port.snapshot(done, this.host.isCopyForMember, this.host.snapshotIndex)
   }
 
   #readNextChunk(taking: SnapshotInProgress): void {

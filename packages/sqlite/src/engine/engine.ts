@@ -128,6 +128,18 @@ export class Engine {
     return { index, results: all.map(([at, result]) => [at, result]), lastSeed }
   }
 
+  /** Deletes the results through `index`, except the very last, which marks the file's index. */
+  forgetResults(index: number): void {
+    const { connection } = this
+    const isOld = 'entry <= ? AND entry < (SELECT max(entry) FROM _kontiki_results)'
+    connection.own(`DELETE FROM _kontiki_results WHERE ${isOld}`).run(index)
+    const rows = connection.own('SELECT entry, results FROM _kontiki_results WHERE entry <= ?')
+    const [entry, bytes] = rows.get(index) ?? []
+    if (entry === undefined) return
+    const last = (decode(bytes as Uint8Array) as StoredResult[]).slice(-1)
+    connection.own('REPLACE INTO _kontiki_results VALUES (?, ?)').run(entry, encode(last))
+  }
+
   /** The last entry whose reports may be deleted; 0 if there is none, or the table is damaged. */
   lastDisplacedIndex(): number {
     const last = "max(substr(run, 7) + 0) FILTER (WHERE substr(run, 1, 6) = 'entry ')"

@@ -13,7 +13,6 @@ import { join } from 'node:path'
 import { type DiskBatch, type DiskState, KontikiError } from 'kontiki'
 import { assert } from 'kontiki/internal/base/assert.js'
 import { bytesEqual } from 'kontiki/internal/base/bytes.js'
-import { defineLimit } from 'kontiki/internal/base/limits.js'
 import { isOutOfSpace, noSpaceText } from 'kontiki/internal/base/space.js'
 import {
   removeFileSync,
@@ -46,6 +45,7 @@ import { JobQueue, withSystemCode } from './job-queue.ts'
 import { filePragmas, walBytesMax } from './jobs.ts'
 import { QueryGate } from './query-gate.ts'
 import { RequestServer } from './request-server.ts'
+import { type PinnedFile, snapshotChunks } from './snapshot-chunks.ts'
 
 /** The time limit of a query, because a running query keeps the write-ahead log from shrinking. */
 export const queryTimeoutMsMax = 300_000
@@ -53,7 +53,6 @@ export const queryTimeoutMsMax = 300_000
 const longWriteMs = 30_000
 /** The signals that show that a helper has crashed, and was not killed by another process. */
 const crashSignals = ['SIGSEGV', 'SIGBUS', 'SIGABRT', 'SIGILL', 'SIGFPE', 'SIGTRAP']
-const chunkBytes = defineLimit('sql.chunkBytes', 256 * 1024, 5000)
 
 /** A restore syncs after this many bytes. One huge sync would delay the Raft log and reads. */
 const unsyncedBytesMax = 16 * 1024 * 1024
@@ -304,11 +303,14 @@ export class DatabaseFile implements DiskState {
 
   async snapshot(
     isForMember = false,
+    forgetThrough = 0,
   ): Promise<{ chunks: AsyncIterable<Uint8Array>; bytes: number }> {
     await this.#syncJobs.end
     const current = this.#current
     const checkpoint = async (): Promise<void> => {
       current.engine.storeDeferredResults()
+      // Stored results can have rows from RETURNING that have since been deleted.
+      if (forgetThrough > 0) await current.helpers.run(['sync', forgetThrough])
       if (await current.helpers.run(['checkpoint', 'FULL'])) return
       current.helpers.restartQueries()
       if (await current.helpers.run(['checkpoint', 'FULL'])) return
@@ -320,8 +322,15 @@ export class DatabaseFile implements DiskState {
     current.handle ??= withDescriptors(() => open(current.path))
     const handle = await current.handle
     const bytes = sizeOf(current.path)
+    const checkCurrent = (): void => {
+      this.#checkOpen()
+      if (current !== this.#current) throw new Error('an import has replaced the database')
+    }
+    checkCurrent()
+    const { engine, helpers, health } = current
+    const file = { ...layoutOf(engine), handle, bytes, helpers, health, checkCurrent }
     this.#isPinnedBySnapshot = true
-    const chunks = current.health.checkedCopy(this.#chunks(current, handle, bytes))
+    const chunks = this.#chunks(file)
     return { chunks: isForMember ? this.verifyChunks(chunks) : chunks, bytes }
   }
 
@@ -578,20 +587,9 @@ export class DatabaseFile implements DiskState {
     return error
   }
 
-  async *#chunks(
-    current: Generation,
-    handle: FileHandle,
-    bytes: number,
-  ): AsyncGenerator<Uint8Array> {
+  async *#chunks(file: PinnedFile): AsyncGenerator<Uint8Array> {
     try {
-      for (let offset = 0; offset < bytes; offset += chunkBytes()) {
-        const chunk = Buffer.allocUnsafe(Math.min(chunkBytes(), bytes - offset))
-        const { bytesRead } = await handle.read(chunk, 0, chunk.length, offset)
-        this.#checkOpen()
-        if (current !== this.#current) throw new Error('an import has replaced the database')
-        if (bytesRead < chunk.length) throw new Error('the file of the database has shrunk')
-        yield chunk
-      }
+      yield* snapshotChunks(file, this.runtime)
     } finally {
       this.#isPinnedBySnapshot = false
     }
@@ -602,6 +600,12 @@ async function closeGeneration({ helpers, engine, handle }: Generation): Promise
   await helpers.close()
   engine.connection.close()
   await (await handle)?.close()
+}
+
+function layoutOf({ connection }: Engine): Pick<PinnedFile, 'pageBytes' | 'rootPages'> {
+  const roots = connection.own('SELECT rootpage FROM sqlite_schema WHERE rootpage > 0').all()
+  const pageBytes = Number(connection.own('PRAGMA page_size').get()?.[0])
+  return { pageBytes, rootPages: roots.flat().map(Number) }
 }
 
 function inodesOf(path: string): string {

@@ -37,6 +37,6 @@ export class HelperJobs {
 
   /** Closes the connections, for a simulated helper, which has no process to end. */
   close(): void {
-    this.#jobRunners?.[1].close()
+    for (const runner of this.#jobRunners ?? []) runner.close()
   }
 }

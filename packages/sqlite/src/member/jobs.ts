@@ -12,7 +12,7 @@ import {
 import { removeFileSync } from 'kontiki/internal/disk'
 import { decodeCommand, type Query } from '../engine/commands.ts'
 import { Connection } from '../engine/connection.ts'
-import { type Driver, lockTimeoutMs, openDriver } from '../engine/driver.ts'
+import { type Driver, lockTimeoutMs, openDriver, quotedName } from '../engine/driver.ts'
 import {
   checkEmpty,
   type Engine,
@@ -25,6 +25,7 @@ import { revision2 } from '../engine/features.ts'
 import { checkFile, copyMigrationHistory, prepareFile } from '../engine/imported-file.ts'
 import { copyBuilds, readBuilds } from '../engine/notes.ts'
 import { encode, encodeError, type PackedTable } from '../engine/values.ts'
+import { mapPages, type PageMap } from './page-map.ts'
 
 /** A larger write-ahead log is copied into the database, and cut to this size. */
 export const walBytesMax: number = 16 * 1024 * 1024
@@ -56,6 +57,8 @@ export class Jobs {
   readonly #engine: Engine
   /** The read-only connection, which the first query opens. */
   #reader: Connection | undefined
+  /** Stays open, because closing any descriptor of a file drops the process's locks on it. */
+  #descriptor: number | undefined
 
   constructor(engine: Engine) {
     this.#engine = engine
@@ -116,10 +119,9 @@ export class Jobs {
     this.checkpoint('PASSIVE')
     try {
       driver.exec(`PRAGMA synchronous = FULL; BEGIN IMMEDIATE;
-        REPLACE INTO _kontiki_start VALUES (0, ${Math.random()});
-        DELETE FROM _kontiki_results
-          WHERE entry <= ${forgetThrough} AND entry < (SELECT max(entry) FROM _kontiki_results);
-        COMMIT`)
+        REPLACE INTO _kontiki_start VALUES (0, ${Math.random()})`)
+      this.#engine.forgetResults(forgetThrough)
+      driver.exec('COMMIT')
     } finally {
       if (driver.inTransaction()) driver.exec('ROLLBACK')
       driver.exec(filePragmas)
@@ -147,11 +149,31 @@ export class Jobs {
     return problem === undefined ? null : `the database ${path} is damaged: ${problem}`
   }
 
-  /** Writes a plain SQLite file. */
+  /** Maps the pages of the file itself, without the later writes in its write-ahead log. */
+  mapPages(rootPages: readonly number[]): PageMap {
+    this.#descriptor ??= openSync(this.#engine.connection.path, 'r')
+    return mapPages(this.#descriptor, rootPages)
+  }
+
+  /** Writes a plain SQLite file, without the remains of deleted rows. */
   backup(path: string): void {
+    const { driver } = this.#engine.connection
     writeFileSync(path, '', { mode: 0o600 })
-    this.#engine.connection.driver.prepare('VACUUM INTO ?').run(path)
-    this.#changeAndSync(path, (copy) => copy.exec(dropInternalTables))
+    // The copy inherits this setting. Without it, a page that is split keeps its old cells.
+    driver.exec('PRAGMA secure_delete = ON')
+    try {
+      driver.prepare('VACUUM INTO ?').run(path)
+    } finally {
+      driver.exec('PRAGMA secure_delete = OFF')
+    }
+    this.#changeAndSync(path, (copy) => {
+      copy.exec(`PRAGMA secure_delete = ON; ${dropInternalTables}`)
+      optimizeFullTextIndexes(copy)
+    })
+  }
+
+  close(): void {
+    if (this.#descriptor !== undefined) closeSync(this.#descriptor)
   }
 
   /** Executes the command `import`. If it succeeds, the file at `path` is the new database. */
@@ -225,6 +247,20 @@ export class Jobs {
       fsyncSync(descriptor)
     } finally {
       closeSync(descriptor)
+    }
+  }
+}
+
+/** Merges each full-text index, which until then keeps the words of deleted rows. */
+function optimizeFullTextIndexes(file: Driver): void {
+  const indexes = `SELECT name FROM sqlite_schema
+    WHERE type = 'table' AND rootpage = 0 AND sql LIKE '%using%fts%'`
+  for (const name of file.prepare(indexes).all().flat().map(quotedName)) {
+    try {
+      file.exec(`INSERT INTO ${name} (${name}) VALUES ('optimize')`)
+    } catch (error) {
+      // A table such as fts5vocab has no index, and a broken index must not prevent a backup.
+      if (deterministicError(error) === null) throw error
     }
   }
 }
