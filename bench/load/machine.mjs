@@ -13,11 +13,19 @@ export function machine(directory) {
     memoryGiB: Math.round(totalmem() / 2 ** 30),
     system: `${type()} ${release()}`,
     node: process.version,
+    nodeStartMs: Math.min(...Array.from({ length: 3 }, timeOfEmptyProgram)),
     kontiki: `${JSON.parse(manifest).version} ${commit}`.trim(),
     disk: kind === undefined ? 'unknown' : `${kind} on ${device}`,
     loadBefore: loadavg().map((load) => Number(load.toFixed(2))),
     at: new Date().toISOString(),
   }
+}
+
+/** Builds of Node differ in this time, which is part of every restart in the results. */
+function timeOfEmptyProgram() {
+  const startMs = performance.now()
+  spawnSync(process.execPath, ['--eval', ''])
+  return Math.round(performance.now() - startMs)
 }
 
 /** Returns the output of a program, or '' if it fails. */
