@@ -8,9 +8,13 @@ const divergence = 'See [the remedies](../operations/troubleshooting.md#states-t
 
 type Advice = Readonly<Record<string, string>>
 
+const overload = `Writes arrive faster than the members can replicate and apply them, so some time
+  out without being sent. See [overload](../operations/troubleshooting.md#overload).`
+
 const kontikiError: Advice = {
   TIMEOUT: `Usually fewer than a majority of the members are running or reachable: check with
-    [\`kontiki explain\`](../operations/troubleshooting.md).`,
+    [\`kontiki explain\`](../operations/troubleshooting.md). If the cause is an
+    [overload](limits.md#overload), the message says so.`,
   ABORTED: 'A write that was already sent can still be applied, so look at `outcome`.',
   CLOSED: `This is normal during a shutdown: catch it around watches, locks and \`ready\`.`,
   UNUSABLE: 'SQLite cannot open its file. Use a shorter `dataDir`.',
@@ -184,6 +188,7 @@ export const processWarnings: Advice = {
     \`onError\` to \`work\` to receive each such error.`,
   KONTIKI_JOBS_KEPT_BRIEFLY: `The store is short of space, so a queue keeps its done jobs for
     less time than \`keep\`. Lower that setting, delete keys, or raise the quota.`,
+  KONTIKI_OVERLOADED: overload,
   KONTIKI_WATCH_REFUSED: 'A server has too many watches. Close some, or raise `watchesMax`.',
   KONTIKI_STATE_CHANGED: `\`state()\` has a new field, but \`version\` is unchanged, or a
     command has used the field too early. See
@@ -279,6 +284,7 @@ export const serverWarnings: Advice = {
     [Set \`concurrentSnapshot\`](machines.md#your-own-snapshot).`,
   OTHER_MACHINE: `The leader runs
     [another kind of state machine](identity.md#another-state-machine).`,
+  OVERLOADED: overload,
   UNUSABLE_MEMBER: 'The name or address of a member cannot be used. Remove that member.',
   MEMBER_MOVED: `A member answers at another address than the recorded one.
     [Record the new address](../operations/membership.md#moving-a-server).`,

@@ -13,6 +13,7 @@ import {
   methodOf,
   type Status,
 } from '../wire/index.ts'
+import type { CommandQueue } from './command-queue.ts'
 import { refusalText } from './errors.ts'
 import type { LeaderSearch, Servers } from './leader-search.ts'
 import type { ClientOperation, ResultOf } from './operation.ts'
@@ -23,6 +24,7 @@ import type { Trace } from './trace.ts'
 
 interface AnswersParts {
   readonly requests: Requests
+  readonly commands: CommandQueue
   readonly servers: Servers
   readonly search: LeaderSearch
   readonly sessions: SessionKeeper
@@ -59,6 +61,9 @@ export class Answers {
     if (operation === null) {
       this.#parts.trace?.({ kind: 'late', server: link.address })
       return
+    }
+    if (message.kind === 'clientResponse' && (message.index > 0 || message.status === 'ok')) {
+      this.#parts.commands.applied(operation, message.backlogMs, link.heardAt)
     }
     if (methodOf(message) !== operation.kind) {
       link.giveUp(`${link.address} answered ${operation.title} with a ${message.kind}`)

@@ -45,6 +45,8 @@ export interface ClientParts {
   readonly losesMessages?: boolean
   /** Called when a server has no room for a watch. The client then tries again. */
   readonly onWatchRefused?: () => void
+  /** Receives a warning, every ten seconds at most, while an overload makes commands time out. */
+  readonly onOverload?: (text: string) => void
 }
 
 export interface OperationOptions {
@@ -78,12 +80,21 @@ const serverReportedCodes: readonly KontikiErrorCode[] = ['REFUSED', 'COMMAND_FA
 /** A refusal for lack of space counts for this long, which exceeds the pause between attempts. */
 const spaceRefusalAgeMsMax = 3000
 
+const overloadWarningEveryMs = 10_000
+
+const overloadCause = 'the cluster is overloaded, and earlier commands were still waiting'
+const overloadWarning =
+  'commands time out before they are sent, because they arrive faster than the members can ' +
+  'replicate and apply them: make fewer calls, or make the commands cheaper or smaller'
+
 export class ClientCore implements OperationOwner {
   readonly #clock: Clock
   readonly #options: ClientOptions
   readonly #trace: Trace | null
   readonly #wheel: TimerWheel
   readonly #sender: OperationSender
+  readonly #onOverload: ClientParts['onOverload']
+  #nextOverloadWarningAt: Milliseconds = Number.NEGATIVE_INFINITY
   /** Why the client is closing; null while it accepts operations. */
   #closeReason: { readonly code: KontikiErrorCode; readonly problem: string } | null = null
   #lastOperationNumber = 0
@@ -96,6 +107,7 @@ export class ClientCore implements OperationOwner {
     this.#clock = parts.clock
     this.#options = parts.options
     this.#trace = parts.trace ?? null
+    this.#onOverload = parts.onOverload
     this.#wheel = new TimerWheel(parts.clock)
     this.#sender = new OperationSender({
       ...parts,
@@ -212,6 +224,7 @@ export class ClientCore implements OperationOwner {
     this.#closeCallbacks.push(done)
     if (this.#closeReason !== null) return
     this.#closeReason = { code, problem }
+    if (closesSession) this.#sender.commands.flush()
     const session = this.#sender.takeSession()
     for (const operation of this.#sender.all()) {
       if (!operation.isSettled) this.#fail(operation, code, problem)
@@ -222,19 +235,30 @@ export class ClientCore implements OperationOwner {
 
   operationRings(operation: ClientOperation): void {
     const now = this.#clock.now()
-    if (now >= operation.deadline) {
-      const waited = Math.round(operation.deadline - operation.startedAt)
-      const problem = `${operation.title} was not answered within ${waited} ms`
-      const { kind, outcome, startedAt } = operation
-      const cause =
-        kind === 'command' || kind === 'register' ? this.#spaceRefusalAt(startedAt) : null
-      // `DISK_FULL` invites a repetition, which is wrong if the command may still commit.
-      const code = cause && kind === 'command' && outcome === 'notApplied' ? 'DISK_FULL' : 'TIMEOUT'
-      this.#fail(operation, code, cause === null ? problem : `${problem}: ${cause}`)
-      return
-    }
-    if (now >= operation.nextCheckAt) this.#sender.handleTimer(operation)
+    if (now >= operation.deadline) this.#timeOut(operation, now)
+    else if (now >= operation.nextCheckAt) this.#sender.handleTimer(operation)
     else this.#sender.setTimer(operation)
+  }
+
+  #timeOut(operation: ClientOperation, now: Milliseconds): void {
+    const { kind, outcome, startedAt, deadline, title } = operation
+    const problem = `${title} was not answered within ${Math.round(deadline - startedAt)} ms`
+    const isWrite = kind === 'command' || kind === 'register'
+    const spaceRefusal = isWrite ? this.#spaceRefusalAt(startedAt) : null
+    if (spaceRefusal !== null) {
+      // `DISK_FULL` invites a repetition, which is wrong if the command may still commit.
+      const code = kind === 'command' && outcome === 'notApplied' ? 'DISK_FULL' : 'TIMEOUT'
+      this.#fail(operation, code, `${problem}: ${spaceRefusal}`)
+    } else if (this.#sender.commands.isHeldByOverload(operation)) {
+      this.#fail(operation, 'TIMEOUT', `${problem}: ${overloadCause}`)
+      this.#warnOfOverload(now)
+    } else this.#fail(operation, 'TIMEOUT', problem)
+  }
+
+  #warnOfOverload(now: Milliseconds): void {
+    if (now < this.#nextOverloadWarningAt) return
+    this.#nextOverloadWarningAt = now + overloadWarningEveryMs
+    this.#onOverload?.(overloadWarning)
   }
 
   abort(operation: ClientOperation): void {

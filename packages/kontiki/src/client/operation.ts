@@ -14,6 +14,7 @@ import {
   type RequestFields,
   type ResultFields,
 } from '../wire/index.ts'
+import type { Flight } from './congestion-window.ts'
 import type { ServerLink } from './server-link.ts'
 import type { ClientSession } from './sessions.ts'
 import { Timer } from './timer-wheel.ts'
@@ -99,6 +100,8 @@ export class ClientOperation extends Timer {
   foundSessionFull = false
   /** True if the last attempt was sent with the lowest pending sequence number of its session. */
   wasSentAsLowest = false
+  /** The command's place in the congestion window; null while it has none. */
+  flight: Flight | null = null
   list: OperationList | null = null
   previous: ClientOperation | null = null
   next: ClientOperation | null = null
@@ -211,6 +214,10 @@ export class OperationList {
 
   get first(): ClientOperation | null {
     return this.#first
+  }
+
+  get last(): ClientOperation | null {
+    return this.#last
   }
 
   get size(): number {

@@ -19,6 +19,7 @@ import {
 } from '../wire/index.ts'
 import { Answers } from './answers.ts'
 import type { OpenChannel } from './channel.ts'
+import { CommandQueue } from './command-queue.ts'
 import { type GivenServer, LeaderSearch, Servers } from './leader-search.ts'
 import { type ClientOperation, OperationList, type ResultOf, type Submit } from './operation.ts'
 import { backoff, type ClientOptions } from './options.ts'
@@ -57,6 +58,7 @@ const timeoutDoublingsMax = 3
 const longQueryTimeoutFactor = 20
 
 export class OperationSender {
+  readonly commands: CommandQueue
   readonly #parts: SendingParts
   readonly #servers: Servers
   readonly #leaderSearch: LeaderSearch
@@ -73,6 +75,7 @@ export class OperationSender {
   constructor(parts: SendingParts) {
     const { openChannel, clock, random, wheel, options, trace } = parts
     this.#parts = parts
+    this.commands = new CommandQueue({ clock, options, send: (command) => this.#start(command) })
     this.#servers = new Servers(
       {
         openChannel,
@@ -125,12 +128,14 @@ export class OperationSender {
       servers: this.#servers,
       search: this.#leaderSearch,
       sessions: this.#sessions,
+      commands: this.commands,
       directOperations: this.#directOperations,
       requests: this.#requests,
       trace,
       again: (operation) => this.#route(operation),
       delay: (operation) => {
         if (operation.kind === 'watch') parts.onWatchRefused?.()
+        this.commands.release(operation)
         delay(operation)
       },
       waitForRoom: (operation) => this.#delayedOperations.waitForRoom(operation),
@@ -186,6 +191,8 @@ export class OperationSender {
       this.#queue.ready,
       this.#delayedOperations.list,
       this.#sessions.waiting,
+      this.commands.skipped,
+      this.commands.waiting,
     ]
     for (const link of this.#servers.all) lists.push(link.waiting, link.inFlight)
     return lists.flatMap((list) => list.toArray())
@@ -193,11 +200,16 @@ export class OperationSender {
 
   begin(operation: ClientOperation): void {
     this.#cachedNow = operation.startedAt
-    this.#route(operation)
-    this.#queue.pump()
+    if (operation.kind === 'command' && !operation.isDirect) this.commands.add(operation)
+    else this.#start(operation)
     this.#cachedNow = null
     // An operation that was sent at once already has its timer.
     if (operation.tick === unsetTick && !operation.isSettled) this.setTimer(operation)
+  }
+
+  #start(operation: ClientOperation): void {
+    this.#route(operation)
+    this.#queue.pump()
   }
 
   /** Sets the operation's timer to its deadline, or to its next check if that is earlier. */
@@ -250,7 +262,9 @@ export class OperationSender {
   /** The longest time that a healthy server may need for the attempt, including a slow transfer. */
   #longestWorkMs(operation: ClientOperation, link: ServerLink): Milliseconds {
     const timeouts = this.#isLongQuery(operation) ? longQueryTimeoutFactor : 0
-    return timeouts * this.#attemptTimeoutMs(operation) + link.inFlightBytes / slowestBytesPerMs
+    const transferMs = link.inFlightBytes / slowestBytesPerMs
+    const commandsMs = this.#parts.losesMessages === true ? 0 : this.commands.longestWorkMs
+    return timeouts * this.#attemptTimeoutMs(operation) + transferMs + commandsMs
   }
 
   #attemptTimeoutMs({ timeouts }: ClientOperation): Milliseconds {
@@ -268,14 +282,17 @@ export class OperationSender {
       this.#requests.leave(operation)
       this.#route(operation)
     }
+    if (operation.isRepeatable) return
     // An operation that cannot be sent again keeps waiting, if its connection still exists.
-    if (!operation.isRepeatable) this.#requests.markOverdue(operation)
+    this.#requests.markOverdue(operation)
+    this.commands.release(operation)
   }
 
   /** Removes a completed operation from all lists, and sends operations that waited for it. */
   forget(operation: ClientOperation): void {
     this.#requests.forget(operation)
     operation.list?.remove(operation)
+    this.commands.forget(operation)
     this.#sessions.settled(operation)
     this.#delayedOperations.resendLowestPending()
     this.#queue.pump()

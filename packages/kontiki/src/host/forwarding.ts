@@ -18,6 +18,7 @@ import {
   type ClientResponseMessage,
   clientQueryRequest,
   clientRequest,
+  withBacklog,
 } from '../wire/index.ts'
 
 interface ForwardingParts {
@@ -109,7 +110,11 @@ export class Forwarding {
       const { responseBytesMax } = this.#parts
       // Leave an oversized response to the leader, whose size limit applies.
       if (outcome.kind === 'applied' && outcome.response.length > responseBytesMax) continue
-      const response = outcomeResponse(call, outcome, index, responseBytesMax)
+      const backlogMs = this.#parts.member.replica?.driver.backlogMsOf(index) ?? 0
+      const response = withBacklog(
+        outcomeResponse(call, outcome, index, responseBytesMax),
+        backlogMs,
+      )
       // The caller may send another command, which must not reach the core during one of its steps.
       if (this.#responses.push([call, response]) === 1) this.#parts.defer(() => this.#deliver())
     }

@@ -241,6 +241,7 @@ export class Host {
       servers: [...servers].map(([id, address]) => ({ id, address })),
       preferred: this.address,
       options: plan.client,
+      onOverload: (text) => this.warn('OVERLOADED', text),
     })
   }
 

@@ -37,6 +37,7 @@ import {
   type Failure,
   type LoggedRequest,
   responseTo,
+  withBacklog,
 } from '../wire/index.ts'
 import type { OperatorRequest } from './admin-service.ts'
 import type { RaftDriver } from './driver.ts'
@@ -56,13 +57,15 @@ import { WatchService } from './watching.ts'
 
 export interface ClientServiceParts {
   /** The driver. Its owner passes its answers, notices and applied entries to this service. */
-  readonly server: Pick<RaftDriver, 'propose' | 'read' | 'soon' | 'state'>
+  readonly server: Pick<RaftDriver, 'propose' | 'read' | 'soon' | 'state' | 'backlogMsOf'>
   readonly machine: Pick<SessionMachine, 'query' | 'openWatch' | 'timeMs' | 'rules'> &
     Partial<Pick<SessionMachine, 'queryInSteps'>>
   /** Whether the state machine adds data such as a timestamp to commands before they are logged. */
   readonly hasStamps?: boolean
   /** Whether a response holds the results of a batch. `responseBytesMax` does not apply to it. */
   readonly isSharedResponse?: (response: Uint8Array) => boolean
+  /** Whether a query goes ahead of the others when many wait. Default: none does. */
+  readonly isUrgentQuery?: (query: Uint8Array) => boolean
   readonly clock: Pick<Clock, 'now'>
   /** Returns a new number for a proposal or a read. No number is used twice. */
   readonly nextId: () => ProposalId
@@ -79,6 +82,12 @@ export interface ClientServiceParts {
 
 const noAdministration = 'this server takes no administrative requests'
 
+/**
+ * With a longer backlog, the leader makes no commit offers. A faster follower would answer its own
+ * commands, and its client would not learn that the leader falls behind.
+ */
+const offersBacklogMaxMs = 250
+
 export class ClientService {
   readonly #parts: ClientServiceParts
   readonly #refusals: RefusalResponses
@@ -88,6 +97,8 @@ export class ClientService {
   /** Supplies the cluster's time for new entries, while this server leads. */
   readonly #clusterClock = new ClusterClock()
   #lastApplied: LogIndex = 0
+  /** How long entries waited for the state machine at the last answer. */
+  #backlogMs = 0
   #isClosed = false
 
   constructor(parts: ClientServiceParts) {
@@ -274,6 +285,7 @@ export class ClientService {
 
   #originOf(request: LoggedRequest): ProposalOrigin | undefined {
     if (request.kind !== 'clientRequest' || request.origin === '') return undefined
+    if (this.#backlogMs > offersBacklogMaxMs) return undefined
     const { origin: id, ticket } = request
     return this.#parts.isAdmitted?.(id) ? { id, ticket } : undefined
   }
@@ -317,7 +329,10 @@ export class ClientService {
     const isLong = outcome.kind === 'applied' && outcome.response.length > responseBytesMax
     const isExempt = isLong && this.#parts.isSharedResponse?.(outcome.response)
     const bytesMax = isExempt ? clientPayloadBytesMax : responseBytesMax
-    for (const caller of callers) caller.reply(outcomeResponse(caller, outcome, index, bytesMax))
+    this.#backlogMs = this.#parts.server.backlogMsOf(index)
+    for (const caller of callers) {
+      caller.reply(withBacklog(outcomeResponse(caller, outcome, index, bytesMax), this.#backlogMs))
+    }
   }
 }
 

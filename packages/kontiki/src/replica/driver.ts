@@ -33,6 +33,7 @@ import {
   type Term,
   type TransferId,
 } from '../raft/index.ts'
+import { CommitTimes } from './commit-times.ts'
 import { DiskWatch } from './disk-watch.ts'
 import { SnapshotFailures } from './snapshot-failures.ts'
 import { type SnapshotParts, type SnapshotReadCallback, Snapshots } from './snapshots.ts'
@@ -40,8 +41,12 @@ import { type SnapshotParts, type SnapshotReadCallback, Snapshots } from './snap
 /** Time for applying entries in one turn, well below a heartbeat interval. */
 const applyBudgetMs = 10
 
-/** Entries between two readings of the clock. One reading costs as much as a small command. */
-const clockCheckEveryEntries = 16
+/**
+ * The first entries of a turn have a longer budget, so that slow commands keep up beside a program
+ * that takes much of each turn.
+ */
+const firstEntries = 15
+const firstEntriesBudgetMs = 50
 
 export class RaftDriver {
   readonly snapshotFailures: SnapshotFailures = new SnapshotFailures(
@@ -52,6 +57,7 @@ export class RaftDriver {
   readonly #saver: Saver
   readonly #snapshots: Snapshots | null
   readonly #diskWatch: DiskWatch
+  readonly #commitTimes = new CommitTimes()
   /** The inputs that are not processed yet. They form the batch of one turn. */
   #inbox: Input[] = []
   #isDrainScheduled = false
@@ -60,6 +66,8 @@ export class RaftDriver {
   #isContinuationScheduled = false
   /** True if the next entry waits for an on-disk state machine. */
   #isApplyBlocked = false
+  /** True if this turn has no time left for entries. The continuation has a new budget. */
+  #isApplyBudgetSpent = false
   /** The time for which the timer was last set. */
   #alarmAt = Number.POSITIVE_INFINITY
   /** The last value of `Clock.suspendedMs`. An increase means that the host was suspended. */
@@ -138,6 +146,11 @@ export class RaftDriver {
   /** Number of saves that are not durable yet. */
   get pendingSaves(): number {
     return this.#saver.pending
+  }
+
+  /** Returns how long entries wait for the state machine, which has just applied this one. */
+  backlogMsOf(index: LogIndex): number {
+    return this.#commitTimes.backlogMs(index, this.state.log.lastIndex, this.#parts.clock.now())
   }
 
   /** Handles a message from another server. The caller has checked that the sender is a member. */
@@ -318,11 +331,15 @@ export class RaftDriver {
   /** Applies entries while there is time in this turn. The core returns the rest again later. */
   #apply(entries: readonly Entry[]): void {
     const { raft, clock, apply } = this.#parts
-    const end = clock.now() + applyBudgetMs
+    const start = clock.now()
+    const first = entries[0]
+    if (first !== undefined) this.#commitTimes.record(first.index, raft.state.commitIndex, start)
     this.#isApplyBlocked = false
     for (const [i, entry] of entries.entries()) {
       if (this.isStopped) return
-      if (i % clockCheckEveryEntries === clockCheckEveryEntries - 1 && clock.now() >= end) {
+      const budgetMs = i < firstEntries ? firstEntriesBudgetMs : applyBudgetMs
+      this.#isApplyBudgetSpent ||= i > 0 && clock.now() >= start + budgetMs
+      if (this.#isApplyBudgetSpent) {
         raft.takeBack(entry.index)
         return
       }
@@ -344,6 +361,7 @@ export class RaftDriver {
 
   #drainMore(): void {
     this.#isContinuationScheduled = false
+    this.#isApplyBudgetSpent = false
     if (this.#state === 'running') this.#performEffects()
   }
 

@@ -34,9 +34,11 @@ interface PendingQuery {
   readonly query: Uint8Array
   /** Whether the delay that the state machine has requested is over; see `delayQuery`. */
   readonly mayRead?: () => boolean
+  /** When the query began to wait for its turn. */
+  readyAt: Milliseconds
 }
 
-interface QueryServiceParts extends Pick<ClientServiceParts, 'isAdmitted'> {
+interface QueryServiceParts extends Pick<ClientServiceParts, 'isAdmitted' | 'isUrgentQuery'> {
   readonly server: Pick<RaftDriver, 'read' | 'soon' | 'state'>
   readonly machine: Pick<SessionMachine, 'query'> &
     Partial<Pick<SessionMachine, 'queryInSteps' | 'queryLater' | 'delayQuery'>>
@@ -49,6 +51,15 @@ interface QueryServiceParts extends Pick<ClientServiceParts, 'isAdmitted'> {
 
 /** Time for queries in one turn of the event loop, well below a heartbeat interval. */
 const turnBudgetMs: Milliseconds = 10
+
+/** Urgent queries go first once a query has waited this long for its turn. */
+const congestedMs: Milliseconds = 100
+
+/**
+ * A query that has waited this long for its turn is refused. The client sends it again only if its
+ * caller still waits, so the server does not work through queries that have timed out.
+ */
+const turnWaitMaxMs: Milliseconds = 1000
 
 /** The most multi-step queries in progress. Each holds the memory of its first step. */
 const longQueriesMax = 1024
@@ -122,7 +133,7 @@ export class QueryService {
     const { options, server, nextId, refusals } = this.#parts
     const { consistency, query } = request
     const caller = callerOf(request, reply)
-    const reader: PendingQuery = { caller, query }
+    const reader: PendingQuery = { caller, query, readyAt: 0 }
     const needsLeader = !options.followerReads && query !== readBarrier
     if (this.redirectsClients) {
       fail([caller], this.stalled)
@@ -208,6 +219,12 @@ export class QueryService {
   }
 
   #enqueueReady(reader: PendingQuery): void {
+    reader.readyAt = this.#parts.clock.now()
+    const longestWaitMs = reader.readyAt - (this.#readyQueries.first ?? reader).readyAt
+    if (longestWaitMs >= congestedMs && this.#isUrgent(reader)) {
+      this.#answerReady(reader)
+      return
+    }
     this.#readyQueries.push(reader)
     // The budget counts from the start of the turn, so it includes the time spent applying entries.
     if (this.#readyQueries.length === 1)
@@ -218,15 +235,25 @@ export class QueryService {
   #answerUntil(end: Milliseconds): void {
     const { server, clock } = this.#parts
     while (this.#readyQueries.first !== undefined) {
-      if (clock.now() >= end) {
+      const now = clock.now()
+      if (now >= end) {
         server.soon(() => this.#answerUntil(clock.now() + turnBudgetMs))
         return
       }
       const reader = this.#readyQueries.shift() as PendingQuery
-      if (this.#delayIfNeeded(reader)) continue
-      this.#waitingBytes -= reader.query.length
-      this.#runQuery(reader)
+      if (now < reader.readyAt + turnWaitMaxMs || this.#isUrgent(reader)) this.#answerReady(reader)
+      else fail(this.#remove([reader]), failure('overloaded', 'queries wait too long for a turn'))
     }
+  }
+
+  #isUrgent({ query }: PendingQuery): boolean {
+    return query === readBarrier || this.#parts.isUrgentQuery?.(query) === true
+  }
+
+  #answerReady(reader: PendingQuery): void {
+    if (this.#delayIfNeeded(reader)) return
+    this.#waitingBytes -= reader.query.length
+    this.#runQuery(reader)
   }
 
   /** Delays a query until the next entry if the state machine asks for that. Returns true if so. */

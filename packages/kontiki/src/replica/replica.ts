@@ -156,6 +156,7 @@ export class Replica {
       machine: this.#machine,
       isAdmitted: parts.isAdmitted,
       hasStamps: this.#runner.hasStamps,
+      isUrgentQuery: (query) => this.#runner.isUrgentQuery(query),
       isSharedResponse: (response) => this.#runner.isSharedResponse(response),
       clock: parts.clock,
       status: (isBrief) => JSON.stringify(isBrief ? this.#briefStatus() : this.status()),
@@ -223,7 +224,7 @@ export class Replica {
    * The driver, for proposals and changes that do not come from clients. `events.answered` receives
    * the results.
    */
-  get driver(): Pick<RaftDriver, 'propose' | 'changeMembership' | 'transfer'> {
+  get driver(): Pick<RaftDriver, 'backlogMsOf' | 'propose' | 'changeMembership' | 'transfer'> {
     return this.#server
   }
 

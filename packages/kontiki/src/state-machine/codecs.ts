@@ -131,6 +131,7 @@ function codecFreeMethods(machine: object): Partial<ByteMachine> {
     'delayQuery',
     'hasStableSnapshots',
     'isSharedResponse',
+    'isUrgentQuery',
     // Forward these only with `features`: a user's own machine may have an unrelated `reset`.
     ...('features' in machine ? ['reset', 'digestForReplay'] : []),
   ]

@@ -72,6 +72,11 @@ export abstract class Runner {
     return null
   }
 
+  /** Whether a query is cheap, and must not wait behind slow ones. */
+  isUrgentQuery(_query: Uint8Array): boolean {
+    return false
+  }
+
   /** Returns null if the state machine has no watches. */
   openWatch(_query: Uint8Array, _ready: () => void): WaitingQuery | null {
     return null
@@ -197,6 +202,11 @@ class MemoryRunner extends Runner {
 
   override delayQuery(query: Uint8Array): (() => boolean) | null {
     return this.#machine.delayQuery?.(query) ?? null
+  }
+
+  override isUrgentQuery(query: Uint8Array): boolean {
+    const machine: ByteMachine & Partial<Pick<Runner, 'isUrgentQuery'>> = this.#machine
+    return machine.isUrgentQuery?.(query) === true
   }
 
   override openWatch(query: Uint8Array, ready: () => void): WaitingQuery | null {

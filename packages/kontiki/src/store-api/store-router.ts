@@ -115,6 +115,10 @@ export class StoreRouter extends Runner {
     return this.#store.delayQuery(bytes)
   }
 
+  override isUrgentQuery(bytes: Uint8Array): boolean {
+    return this.#store.isUrgentQuery(bytes)
+  }
+
   override openWatch(bytes: Uint8Array, ready: () => void): WaitingQuery | null {
     return this.#store.openWatch(bytes, ready)
   }

@@ -215,6 +215,12 @@ export class StoreMachine implements ByteMachine {
     return this.#clocks.delayQuery(bytes)
   }
 
+  /** @internal The renewal of a lock consists of these two queries. */
+  isUrgentQuery(bytes: Uint8Array): boolean {
+    const query = decodeStoreQuery(splitPrincipal(bytes)[1])
+    return query?.kind === 'renewLease' || (query?.kind === 'range' && query.keys.kind === 'key')
+  }
+
   apply(bytes: Uint8Array, context: Context): Uint8Array {
     return finish(this.applyInSteps(bytes, context))
   }

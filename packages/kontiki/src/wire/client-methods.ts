@@ -85,6 +85,8 @@ export const clientMethods = {
       response: 'bytes',
       /** The index of the command's entry; 0 if the server does not know it. */
       index: 'number',
+      /** How long committed entries wait for the server's state machine; 0 for a short time. */
+      backlogMs: 'number',
     },
   },
   /** A query that does not change the state. */
@@ -247,7 +249,11 @@ export type RequestFields<M extends ClientMethod> = M extends 'status'
   : ValuesOf<MethodRow<M>['request']>
 
 /** The fields of a response that contain the result. */
-export type ResultFields<M extends ClientMethod> = ValuesOf<MethodRow<M>['response']>
+export type ResultFields<M extends ClientMethod> = M extends 'command'
+  ? Omit<ResponseFields<M>, 'backlogMs'>
+  : ResponseFields<M>
+
+type ResponseFields<M extends ClientMethod> = ValuesOf<MethodRow<M>['response']>
 
 interface RequestHead<Kind> {
   readonly kind: Kind
@@ -274,7 +280,7 @@ export type RequestOf<M extends ClientMethod> = {
 export type ResponseOf<M extends ClientMethod> = {
   [K in M]: ResponseHead<`${Uncapitalize<MethodRow<K>['messages']>}Response`> &
     LeaderHintField<K> &
-    ResultFields<K>
+    ResponseFields<K>
 }[M]
 
 /** The messages from clients to servers. */
@@ -316,7 +322,16 @@ export function clientResponse(
   leaderHint: LeaderHint | null = null,
   message = '',
 ): ResponseOf<'command'> {
-  return { kind: 'clientResponse', requestId, status, message, leaderHint, response, index }
+  const kind = 'clientResponse'
+  return { kind, requestId, status, message, leaderHint, response, index, backlogMs: 0 }
+}
+
+/** Sets `backlogMs` in the response to a command. */
+export function withBacklog(
+  response: ClientResponseMessage,
+  backlogMs: number,
+): ClientResponseMessage {
+  return backlogMs > 0 && response.kind === 'clientResponse' ? { ...response, backlogMs } : response
 }
 
 export function clientQueryRequest(

@@ -13,6 +13,7 @@ import {
   clientQueryResponse,
   clientRequest,
   clientResponse,
+  withBacklog,
 } from './client-methods.ts'
 import { bytesLength, FieldReader, FieldWriter, numberLength, varintLength } from './fast-fields.ts'
 
@@ -92,17 +93,20 @@ export function encodeCommon(message: ClientMessage): Uint8Array | null {
     case 'clientQueryResponse': {
       const { requestId, status, response, index } = message
       if (status !== 'ok' || message.message !== '' || message.leaderHint !== null) return null
+      const backlogMs = message.kind === 'clientResponse' ? message.backlogMs : 0
       beginMessage(
         tags[message.kind],
         numberLength(requestId) +
           numberLength(statusOk) +
           bytesLength(response) +
-          numberLength(index),
+          numberLength(index) +
+          numberLength(backlogMs),
       )
       writer.number(varintTag1, requestId)
       writer.number(varintTag2, statusOk)
       writer.bytes(bytesTag5, response)
       writer.number(varintTag6, index)
+      writer.number(varintTag7, backlogMs)
       return finishMessage()
     }
     default:
@@ -194,7 +198,7 @@ function decodeFields(tag: number, keeps: 'views' | 'copies'): ClientMessage | n
       const response = reader.copy(reader.bytes(bytesTag5))
       const index = reader.number(varintTag6)
       return tag === tags.clientResponse
-        ? clientResponse(requestId, 'ok', response, index)
+        ? withBacklog(clientResponse(requestId, 'ok', response, index), reader.number(varintTag7))
         : clientQueryResponse(requestId, 'ok', response, index)
     }
     default:

@@ -41,6 +41,7 @@ export {
   clientQueryResponse,
   clientRequest,
   clientResponse,
+  withBacklog,
 } from './client-methods.ts'
 export type { DigestReport, StateReport } from './envelope.ts'
 export {

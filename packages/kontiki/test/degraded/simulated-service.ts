@@ -108,10 +108,10 @@ export class SimulatedService extends Service {
   }
 }
 
-class StoreHost extends SimHost {
+export class StoreHost extends SimHost {
   readonly files = new SimulatedFiles(this.disk)
   readonly #world: ProgramWorld
-  #next!: Start & { readonly plan: ServerPlan }
+  #next!: Partial<Start> & { readonly plan: ServerPlan }
   #server: EmbeddedServer | null = null
 
   constructor(world: Cluster & ProgramWorld, id: string) {
@@ -120,7 +120,7 @@ class StoreHost extends SimHost {
     this.address = world.addresses[id] as string
   }
 
-  open(plan: ServerPlan, start: Start): EmbeddedServer {
+  open(plan: ServerPlan, start: Partial<Start> = {}): EmbeddedServer {
     this.#next = { ...start, plan }
     this.start()
     this.#server = new EmbeddedServer(this.#world, null, this.running as RunningHost)

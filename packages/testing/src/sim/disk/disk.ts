@@ -55,6 +55,8 @@ export class SimDisk {
   isUnreadable = false
   /** Maximum total size of all files in bytes. */
   capacity: number = Number.POSITIVE_INFINITY
+  /** The speed at which the log is written. */
+  bytesPerMs: number = Number.POSITIVE_INFINITY
   /** Whether overwriting part of a file needs space too, as on copy-on-write file systems. */
   copiesOnWrite = false
   /** Whether the disk acknowledges syncs without performing them. */

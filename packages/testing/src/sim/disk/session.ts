@@ -172,7 +172,7 @@ function openFile(disk: SimDisk, file: SectorFile, schedule: Schedule): DiskFile
     }
     const abandon = (): void => writeSomeSectors(disk, file, bytes, position, disk.random.float())
     const takesMs = isDurable ? disk.syncMs() : disk.writeMs()
-    disk.begin({ schedule, finish, abandon }, takesMs)
+    disk.begin({ schedule, finish, abandon }, takesMs + length / disk.bytesPerMs)
   }
   return {
     write: (...given) => write(false, ...given),

@@ -1,0 +1,171 @@
+/**
+ * Limits the commands that one client has in flight, so that the log takes no more than the members
+ * can apply and replicate in time. The reasons are in
+ * docs/decisions/0090-commands-wait-in-their-client.md.
+ *
+ * Each answer is a measurement: this much was in flight, and it took this long. The next limit is
+ * the amount that would take the target time, plus a constant. As in FAST TCP, that constant makes
+ * the limits of competing clients converge to equal shares.
+ */
+import type { Milliseconds } from '../raft/index.ts'
+import type { ClientOptions } from './options.ts'
+
+/** The limits while the cost of the commands is unknown. */
+const initialCommands = 32
+const initialBytes = 512 * 1024
+
+/** The constants that are added to each new limit. */
+const addedCommands = 1
+const addedBytes = 16 * 1024
+
+/** The target times, as fractions of the timeout: for the state machine, and for replication. */
+const applyShare = 0.1
+const replicationShare = 0.4
+
+/** A server with a backlog is also slow to read, replicate and answer requests. */
+const backlogMargin = 4
+
+/** The time that a command may take while no answer has reported a backlog. */
+const slowCommandMs: Milliseconds = 50
+
+/** Up to this time, a further round trip costs the callers little. */
+const shortRoundTripMs: Milliseconds = 50
+
+/**
+ * The factors by which the number of commands may grow in a round trip. Cheap commands say little
+ * about the next ones, so it grows slowly where round trips are short.
+ */
+const slowGrowth = 4
+const fastGrowth = 32
+
+/** After this time without a command, the next commands may be of another kind. */
+const idleMs: Milliseconds = 1000
+
+/** A command in flight, and the state of the window when it was sent. */
+export interface Flight {
+  readonly bytes: number
+  readonly timeoutMs: Milliseconds
+  readonly sentAt: Milliseconds
+  /** These two include the command itself. */
+  readonly commandsInFlight: number
+  readonly bytesInFlight: number
+  /** These two were measured at the last answer before this command was sent. */
+  readonly previousLatencyMs: Milliseconds
+  readonly previousBacklogMs: Milliseconds
+}
+
+export class CongestionWindow {
+  readonly #options: ClientOptions
+  #commands = 0
+  #bytes = 0
+  #commandsMax = initialCommands
+  #bytesMax = initialBytes
+  #answeredAt: Milliseconds = Number.NEGATIVE_INFINITY
+  #backlogMs: Milliseconds = 0
+  /** When an answer last reported a backlog above the target. */
+  #congestedAt: Milliseconds = Number.NEGATIVE_INFINITY
+  #latencyMs: Milliseconds = 0
+  #expectedLatencyMs: Milliseconds = 0
+
+  constructor(options: ClientOptions) {
+    this.#options = options
+  }
+
+  /** Whether another command may be sent. A single command always may, whatever its size. */
+  get isOpen(): boolean {
+    if (this.#commands === 0) return true
+    const commandsMax = Math.min(this.#commandsMax, this.#options.inFlightMax)
+    return this.#commands < commandsMax && this.#bytes < this.#bytesMax
+  }
+
+  /** The time of the last answer to a command. */
+  get answeredAt(): Milliseconds {
+    return this.#answeredAt
+  }
+
+  /** The longest time for which earlier commands may keep a healthy leader from answering. */
+  get longestWorkMs(): Milliseconds {
+    const earlierCommands = Math.min(this.#commands - 1, initialCommands)
+    return Math.max(backlogMargin * this.#backlogMs, earlierCommands * slowCommandMs)
+  }
+
+  /** The shorter of two successive round trips, so that a pause or an election does not count. */
+  get expectedLatencyMs(): Milliseconds {
+    return this.#expectedLatencyMs
+  }
+
+  /** Counts a command that is sent now. */
+  add(bytes: number, timeoutMs: Milliseconds, now: Milliseconds): Flight {
+    if (this.#commands === 0 && now >= this.#answeredAt + idleMs) {
+      this.#commandsMax = Math.min(this.#commandsMax, initialCommands)
+      this.#bytesMax = Math.min(this.#bytesMax, initialBytes)
+    }
+    this.#commands += 1
+    this.#bytes += bytes
+    return {
+      bytes,
+      timeoutMs,
+      sentAt: now,
+      commandsInFlight: this.#commands,
+      bytesInFlight: this.#bytes,
+      previousLatencyMs: this.#latencyMs,
+      previousBacklogMs: this.#backlogMs,
+    }
+  }
+
+  /** Adjusts the limits to an answer. `backlogMs` is the server's wait for its state machine. */
+  measure(flight: Flight, backlogMs: Milliseconds, now: Milliseconds): void {
+    this.#answeredAt = now
+    // The log can be empty for a moment while many commands are on their way to it.
+    this.#backlogMs = Math.max(backlogMs, Math.floor(flight.previousBacklogMs / 2))
+    this.#latencyMs = now - flight.sentAt
+    this.#expectedLatencyMs = Math.min(this.#latencyMs, flight.previousLatencyMs)
+    const replicationMs = Math.max(1, this.#latencyMs - backlogMs)
+    if (backlogMs > this.#applyTargetMs(flight)) this.#congestedAt = now
+    this.#commandsMax = this.#nextCommandsMax(flight, replicationMs)
+    this.#bytesMax = this.#nextBytesMax(flight, replicationMs)
+  }
+
+  /** Stops counting a command that causes no more work: it was applied, or refused. */
+  remove(flight: Flight): void {
+    this.#commands -= 1
+    this.#bytes -= flight.bytes
+  }
+
+  /**
+   * Stops counting a command whose caller has given up. It may still be in the log, so no other
+   * command gets its place before the next measurement.
+   */
+  abandon(flight: Flight, now: Milliseconds): void {
+    this.remove(flight)
+    this.#commandsMax -= 1
+    this.#bytesMax -= flight.bytes
+    // Otherwise each next command would also get too little time, and none would be measured. If
+    // the last answer was prompt, the cause is more likely an outage, which can end at any moment.
+    if (this.#latencyMs > this.#applyTargetMs(flight) / 4) {
+      this.#expectedLatencyMs = Math.max(this.#expectedLatencyMs, now - flight.sentAt)
+    }
+  }
+
+  #applyTargetMs(flight: Flight): Milliseconds {
+    return applyShare * Math.min(flight.timeoutMs, this.#options.timeoutMs)
+  }
+
+  #nextCommandsMax(flight: Flight, replicationMs: Milliseconds): number {
+    const { commandsInFlight, sentAt } = flight
+    const factor = this.#backlogMs === 0 ? Infinity : this.#applyTargetMs(flight) / this.#backlogMs
+    const fitting = commandsInFlight * factor + addedCommands
+    // Repeated commands are answered at once, also by a server that has just reported a backlog.
+    if (this.#congestedAt > sentAt) return Math.min(fitting, commandsInFlight + addedCommands)
+    const growth = replicationMs <= shortRoundTripMs ? slowGrowth : fastGrowth
+    return Math.min(fitting, Math.max(initialCommands, growth * commandsInFlight, this.#commands))
+  }
+
+  #nextBytesMax(flight: Flight, replicationMs: Milliseconds): number {
+    const targetMs = replicationShare * this.#options.timeoutMs
+    const fitting = (flight.bytesInFlight * targetMs) / replicationMs + addedBytes
+    if (replicationMs > targetMs) return fitting
+    // A few bytes that arrive in time do not show that more bytes would be late.
+    return Math.max(fitting, Math.min(this.#bytesMax + addedBytes, initialBytes))
+  }
+}

@@ -1,0 +1,207 @@
+/**
+ * Overload ends when its cause ends. Each row limits one resource of a cluster in simulated time,
+ * and calls arrive at random times, whether or not earlier ones have been answered. With
+ * `FIGURES=1`, the tests print the share of the capacity that was useful work.
+ */
+import type { KontikiError } from 'kontiki'
+import { describe, expect, test } from 'vitest'
+import { type Instance, type LoadedCluster, startCluster, timeoutMs } from './loaded-cluster.ts'
+
+interface Bottleneck {
+  /** The calls per second that the limited resource allows. */
+  readonly capacity: number
+  readonly limit?: (cluster: LoadedCluster) => void
+  readonly call: (instance: Instance, id: number) => Promise<unknown>
+  /** Default: the members that run. */
+  readonly callers?: (cluster: LoadedCluster) => Instance[]
+  /** The load as multiples of the capacity. Default: two. */
+  readonly factors?: number[]
+  readonly onlyReads?: boolean
+}
+
+const burstMs = 10_000
+
+const command = (ms: number) => (instance: Instance, id: number) =>
+  instance.machines.work.commands.run({ ms, id })
+
+const put = (bytes: number) => (instance: Instance, id: number) =>
+  instance.put(`key/${id % 10}`, 'x'.repeat(bytes))
+
+const clients = (length: number) => (cluster: LoadedCluster) =>
+  Array.from({ length }, cluster.connect)
+
+function limitLinks(hosts: string[], bytesPerMs: number) {
+  return ({ world }: LoadedCluster) => {
+    for (const host of hosts) world.connections.limit(host, { bytesPerMs, hasSharedQueues: false })
+  }
+}
+
+const bottlenecks: Record<string, Bottleneck> = {
+  'commands of 20 ms': { capacity: 50, factors: [2, 5], call: command(20) },
+  'commands of 2 ms': { capacity: 500, call: command(2) },
+  'commands of 100 ms': { capacity: 10, call: command(100) },
+  'commands from 30 clients': { capacity: 50, call: command(20), callers: clients(30) },
+  'commands while a member is down': {
+    capacity: 50,
+    limit: ({ members }) => members.pop()?.host.crash('kill'),
+    call: command(20),
+  },
+  'commands that are slowest on the leader': {
+    capacity: 50,
+    limit: ({ members }) => {
+      for (const { cpu } of members.slice(1)) cpu.slowness = 0.6
+    },
+    call: command(20),
+  },
+  'queries of 20 ms': {
+    capacity: 50,
+    call: (instance) => instance.machines.work.queries.think(20),
+    callers: clients(3),
+    factors: [2, 5],
+    onlyReads: true,
+  },
+  'large puts on slow disks': {
+    capacity: 20,
+    limit: ({ members }) => {
+      for (const { host } of members) host.disk.bytesPerMs = 1000
+    },
+    call: put(50_000),
+  },
+  // The leader sends each value to two followers.
+  'large puts on slow links': {
+    capacity: 25,
+    factors: [2, 5],
+    limit: limitLinks(['a', 'b', 'c'], 2500),
+    call: put(50_000),
+  },
+  "large puts on a client's slow link": {
+    capacity: 20,
+    limit: limitLinks(['client'], 1000),
+    call: put(50_000),
+    callers: clients(1),
+  },
+}
+
+interface Call {
+  readonly id: number
+  readonly startMs: number
+  readonly endMs: number
+  readonly error: KontikiError | null
+}
+
+/** Starts a cluster in which each caller holds a lock that has nothing to do with the load. */
+async function startLoad({ limit, call, callers }: Omit<Bottleneck, 'capacity'>) {
+  const cluster = await startCluster()
+  const { world } = cluster
+  limit?.(cluster)
+  const instances = callers?.(cluster) ?? cluster.members.map(({ store }) => store)
+  const locks: AbortSignal[] = []
+  for (const [place, instance] of instances.entries()) {
+    const hold = ({ signal }: { signal: AbortSignal }) => new Promise(() => locks.push(signal))
+    instance.lock(`own/${place}`, hold).catch(() => {})
+  }
+  await world.waitFor('all locks are held', () => locks.length === instances.length)
+  const origin = world.now
+  const calls: Promise<Call>[] = []
+  const begin = () => {
+    const id = calls.length
+    const startMs = world.now - origin
+    const end = (error: KontikiError | null) => ({ id, startMs, endMs: world.now - origin, error })
+    calls.push(call(instances[id % instances.length] as Instance, id).then(() => end(null), end))
+  }
+  return {
+    cluster,
+    instances,
+    begin,
+    async arrive(perSecond: number, forMs: number) {
+      for (const end = world.now + forMs; world.now < end; begin()) {
+        await world.sleep((-1000 * Math.log(1 - world.random.float())) / perSecond)
+      }
+    },
+    results: () => Promise.all(calls),
+    lostLocks: () => locks.filter(({ aborted }) => aborted).length,
+  }
+}
+
+const failuresOf = (calls: Call[]) => calls.flatMap(({ error }) => error?.message ?? [])
+
+describe.each(Object.entries(bottlenecks))('%s', (name, bottleneck) => {
+  const { capacity, factors = [2], onlyReads } = bottleneck
+
+  test.each(factors)('at %i times the capacity for ten seconds', async (factor) => {
+    const load = await startLoad(bottleneck)
+    await load.arrive(factor * capacity, burstMs)
+    await load.arrive(capacity / 2, 2 * timeoutMs)
+    const calls = await load.results()
+
+    // The calls of the burst can be answered until one timeout after it.
+    const busyMs = burstMs + timeoutMs
+    const useful = calls.filter(({ error, endMs }) => error === null && endMs <= busyMs)
+    const usefulShare = useful.length / ((capacity * busyMs) / 1000)
+    if (process.env.FIGURES) console.log(`${name}, ${factor} times: ${usefulShare.toFixed(2)}`)
+    expect(usefulShare).toBeGreaterThan(0.7)
+    expect(load.lostLocks()).toBe(0)
+    expect(failuresOf(calls.filter(({ startMs }) => startMs >= busyMs))).toEqual([])
+    if (onlyReads) return
+    expect(failuresOf(calls).join()).toMatch(/is overloaded.*\(never sent, had no effect\)/)
+    if (!bottleneck.callers) expect(load.cluster.warnings).toContain('OVERLOADED')
+  })
+
+  test('calls that begin together all succeed, if their work fits into the timeout', async () => {
+    const load = await startLoad(bottleneck)
+    for (let left = (onlyReads ? 2 : 4) * capacity; left > 0; left--) load.begin()
+    expect(failuresOf(await load.results())).toEqual([])
+    expect(load.cluster.warnings).not.toContain('OVERLOADED')
+  })
+})
+
+test('a flood keeps the order of calls, costs no lock, and reports each outcome truly', async () => {
+  const load = await startLoad({ call: command(20) })
+  for (let left = 3000; left > 0; left--) load.begin()
+  const calls = await load.results()
+  await load.cluster.world.sleep(2 * timeoutMs)
+
+  const done = (await load.instances[0]?.machines.work.queries.done()) ?? []
+  const unsent = calls.filter(({ error }) => error?.outcome === 'notApplied')
+  expect(unsent.length).toBeGreaterThan(2600)
+  expect(unsent.filter(({ id }) => done.includes(id))).toEqual([])
+  for (const place of load.instances.keys()) {
+    const own = done.filter((id) => id % load.instances.length === place)
+    expect(own.length).toBeGreaterThan(50)
+    expect(own).toEqual(own.toSorted((one, other) => one - other))
+  }
+  expect(load.lostLocks()).toBe(0)
+})
+
+test("one instance's flood leaves room for the calls of the others", async () => {
+  const flooding = ({ members }: LoadedCluster) => members.slice(0, 1).map(({ store }) => store)
+  const load = await startLoad({ call: command(20), callers: flooding })
+  const { world, connect } = load.cluster
+  const other = connect()
+  const flood = load.arrive(250, burstMs)
+  let puts = 0
+  for (const end = world.now + burstMs; world.now < end; puts++) await other.put('own', puts)
+  await flood
+  expect(puts).toBeGreaterThan(10)
+})
+
+test('a new leader takes over during an overload', async () => {
+  const load = await startLoad({ call: command(20), callers: clients(3) })
+  await load.arrive(100, burstMs / 2)
+  load.cluster.members[0]?.host.crash('kill')
+  await load.arrive(100, burstMs / 2)
+  await load.arrive(25, 2 * timeoutMs)
+  const late = (await load.results()).filter(({ startMs }) => startMs >= burstMs + timeoutMs)
+  expect(failuresOf(late)).toEqual([])
+  expect(load.lostLocks()).toBe(0)
+})
+
+test('a disk with slow syncs is no overload, because one sync covers many commands', async () => {
+  const limit = ({ members }: LoadedCluster) => {
+    for (const { host } of members) host.disk.syncMs = () => 600
+  }
+  const load = await startLoad({ limit, call: command(0) })
+  for (let left = 2000; left > 0; left--) load.begin()
+  await load.arrive(500, burstMs)
+  expect(failuresOf(await load.results())).toEqual([])
+})
