@@ -74,7 +74,7 @@ test.each(calls)('%s succeeds if the leader has just stopped', async (_, setting
   expect((await own.add(1, settings)).added).toBe(true)
 })
 
-test('an add at the start of an outage can be repeated, and later ones have no effect', async () => {
+test('an add as an outage begins can be repeated, and later ones have no effect', async () => {
   const { cluster, followerId, own, queue } = await openIdle()
   cluster.partition([followerId])
   const first = await own.add(1).catch((error) => error)

@@ -9,7 +9,7 @@ const nightly = '0 2 * * *'
 function openService() {
   const { cluster, eve } = open()
   const clock = vi.spyOn(ProcessRuntime.prototype, 'wallClock')
-  /** Runs two instances for some seconds from this hour on. Resolves with the hours of their runs. */
+  /** Runs two instances briefly at this hour. Resolves with the hours of their runs. */
   const runAt = async (hour: number, schedule = nightly, timeZone = 'UTC') => {
     const aheadMs = hour * hourMs - cluster.nowMs
     clock.mockImplementation(() => Math.floor(cluster.nowMs + aheadMs))

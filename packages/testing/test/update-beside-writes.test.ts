@@ -1,4 +1,4 @@
-/** An update that times out beside other writes of its key names the cause, and a remedy that works. */
+/** An update that times out beside other writes of its key names the cause and a remedy. */
 import type { Store } from 'kontiki'
 import { expect, test } from 'vitest'
 import { openMembers } from './member-stores.ts'

@@ -8,7 +8,7 @@ import { priorityAfterMs, UpdateTurns, yieldMaxMs } from '../keys/update-turns.t
 
 const turnsByConnection = new WeakMap<StoreConnection, UpdateTurns>()
 
-/** Resolves with the first result that is not a conflict. `name` identifies the queue and the job. */
+/** Resolves with the first result that is not a conflict. `name` identifies the job. */
 export async function retryConflicts(
   connection: StoreConnection,
   name: string,

@@ -1,4 +1,4 @@
-/** Warns of handlers that seem to hang. Without a time limit, they would keep their slots unnoticed. */
+/** Warns of handlers that seem to hang. They would otherwise keep their slots unnoticed. */
 import { quoted } from '../../library/index.ts'
 import type { QueueAccess } from './jobs.ts'
 import type { Candidate } from './lane.ts'
@@ -22,8 +22,8 @@ export async function warnOfOverruns(
     if (overrun === undefined) continue
     runtime.warn?.(
       'KONTIKI_JOB_OVERRUN',
-      `the job ${quoted(overrun.candidate.id)} of the queue ${quoted(keys.name)} has run for more ` +
-        `than ${checkEveryMinutes} minutes: cancel it if it hangs, and set timeLimit`,
+      `the job ${quoted(overrun.candidate.id)} of the queue ${quoted(keys.name)} has run for ` +
+        `more than ${checkEveryMinutes} minutes: cancel it if it hangs, and set timeLimit`,
       `long job of ${keys.name} in hour ${Math.floor(runtime.wallClock() / hourMs)}`,
     )
   }

@@ -46,7 +46,7 @@ const jobOverheadBytes = 512
 /** The store's size is read again after `ageMsMax`, or after writes of `share` of the quota. */
 const statsRefresh = { ageMsMax: 1000, share: 1 / 256 }
 
-/** Below `shareMax` of the quota, a member reads the size from its own copy, without a round trip. */
+/** Below `shareMax` of the quota, a member reads the size from its own copy. */
 const staleRead = { shareMax: 0.5, timeoutMs: 200 }
 
 /** The advice in a refusal is cached this long, because it costs several queries per queue. */
@@ -176,8 +176,9 @@ export class StoreSpace {
   }
 
   /**
-   * Refreshes the size from the member's own copy, if the store is far from full. That copy may lag,
-   * so `#writtenBytes` keeps counting, and limits the writes until the next linearizable read.
+   * Refreshes the size from the member's own copy, if the store is far from full. That saves a
+   * round trip. The copy may lag, so `#writtenBytes` keeps counting, and limits the writes until
+   * the next linearizable read.
    */
   async #refreshFromOwnCopy(): Promise<boolean> {
     const connection = this.#connection
