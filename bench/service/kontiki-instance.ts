@@ -38,6 +38,8 @@ async function open(): Promise<Backend> {
   store = opened
   db = opened.machines.db
   await store.ready({ timeoutMs: 60_000 })
+  // Queries read this member's own copy, which must first catch up after a restart.
+  await db.ready({ timeoutMs: 60_000 })
   const sessions = store.typed<Session>('')
   const queue = store.queue<number>('receipts', { keep: keepJobsSeconds })
   return {

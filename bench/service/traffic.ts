@@ -35,7 +35,7 @@ export class Traffic {
     this.#unanswered.set(request, instance)
     const error = await this.#group.ask(instance, 'serve', { request }).then(
       () => null,
-      ({ message }: Error) => message,
+      ({ message }: Error) => `instance ${instance}: ${message}`,
     )
     this.#unanswered.delete(request)
     return { request, latencyMs: performance.now() - plannedMs, error }
