@@ -316,7 +316,7 @@ function intersectionOf(one: Features, other: Features): Features {
 
 export function unionOf(one: Features, other: Features): Features {
   const all = [...new Set([...one.names, ...other.names])].sort()
-  const names = all.filter((name) => !all.some((later) => supersedes(later, name)))
+  const names = all.filter((name) => !isSuperseded(name, all))
   return { version: Math.max(one.version, other.version), names }
 }
 
@@ -327,14 +327,41 @@ export function unionOf(one: Features, other: Features): Features {
 
 const versionPattern = /^(machines\.[\w-]+)@(\d+)$/
 
-export function hasName({ names }: Features, name: string): boolean {
-  return names.includes(name) || names.some((later) => supersedes(later, name))
+interface NameIndex {
+  readonly names: ReadonlySet<string>
+  /** The highest version of each additional state machine, under `machines.NAME`. */
+  readonly versions: ReadonlyMap<string, number>
 }
 
-/** Whether `later` and `name` are versions of the same state machine, and `later` is higher. */
-function supersedes(later: string, name: string): boolean {
-  const [one, other] = [versionPattern.exec(later), versionPattern.exec(name)]
-  return one !== null && one[1] === other?.[1] && Number(one[2]) > Number(other?.[2])
+/** Lists of names are compared with each other every second, and can have thousands of commands. */
+const nameIndexes = new WeakMap<readonly string[], NameIndex>()
+
+function nameIndexOf(names: readonly string[]): NameIndex {
+  const known = nameIndexes.get(names)
+  if (known !== undefined) return known
+  const versions = new Map<string, number>()
+  for (const name of names) {
+    const [, machine, version] = versionPattern.exec(name) ?? []
+    if (machine) versions.set(machine, Math.max(Number(version), versions.get(machine) ?? 0))
+  }
+  const index = { names: new Set(names), versions }
+  nameIndexes.set(names, index)
+  return index
+}
+
+export function hasName({ names }: Features, name: string): boolean {
+  return nameIndexOf(names).names.has(name) || isSuperseded(name, names)
+}
+
+/** Whether the features of a store include an additional state machine. */
+export function hasMachine({ names }: Features, machine: string): boolean {
+  return nameIndexOf(names).versions.has(`machines.${machine}`)
+}
+
+/** Whether `name` is the version of a state machine, and `names` has a higher one. */
+function isSuperseded(name: string, names: readonly string[]): boolean {
+  const [, machine, version] = versionPattern.exec(name) ?? []
+  return machine !== undefined && (nameIndexOf(names).versions.get(machine) ?? 0) > Number(version)
 }
 
 /** Returns the names under which the store lists the features of an additional state machine. */

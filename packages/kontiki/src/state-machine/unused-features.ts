@@ -8,7 +8,7 @@ import {
   commonStatus,
   type FeatureStatus,
   type Features,
-  featuresOfMachine,
+  hasMachine,
   hasName,
   unionOf,
   unusedPrefix,
@@ -31,22 +31,22 @@ export function activationOf(features: ActiveFeatures, round: ActivationRound): 
   const { answers, agreed, used, isFirstProgram } = round
   if (active === null) return agreed
   const { known, initialStates = {} } = commonStatus(features.status, answers)
+  const knownNames = new Set(known.names)
   // A member that does not answer is assumed to have kept its program.
-  const kept = { version: active.version, names: unused.filter((one) => known.names.includes(one)) }
+  const kept = { version: active.version, names: unused.filter((one) => knownNames.has(one)) }
   const all = unionOf(unionOf(active, kept), agreed ?? kept)
   const names = all.names.filter(
     (name) => !name.startsWith(unusedPrefix) && !lacksMachine(name, all),
   )
   const added = names.filter((name) => !hasName(active, name))
-  const additions = added.filter(
-    (name) => lacksMachine(name, active) || use?.additions.includes(name),
-  )
+  const deferrable = new Set(use?.additions)
+  const additions = added.filter((name) => lacksMachine(name, active) || deferrable.has(name))
   const raisesVersion =
     all.version > active.version ||
     added.some((name) => /@\d+$/.test(name) && !additions.includes(name))
   const mayWait = !isFirstProgram && !raisesVersion && answers.every((one) => one.unused)
-  const waiting = mayWait ? additions.filter((name) => !isFeatureListed(name, used)) : []
-  const marked = names.map((name) => (waiting.includes(name) ? unusedPrefix + name : name))
+  const waiting = new Set(mayWait ? additions.filter((name) => !isFeatureListed(name, used)) : [])
+  const marked = names.map((name) => (waiting.has(name) ? unusedPrefix + name : name))
   const activation = { version: all.version, names: marked, initialStates }
   return features.isChangedBy(activation) ? activation : null
 }
@@ -66,7 +66,7 @@ export function wantInitialFeatures(features: ActiveFeatures, isNewCluster: bool
 /** Whether a feature belongs to an additional state machine that `host` does not have. */
 function lacksMachine(name: string, host: Features): boolean {
   const machine = machineNameOf(name)
-  return machine !== undefined && featuresOfMachine(machine, host) === null
+  return machine !== undefined && !hasMachine(host, machine)
 }
 
 /**
