@@ -118,11 +118,8 @@ export class MachineRunner implements StateMachine<Call, Call, Reply> {
   digestForReplay(): StateDigest | null | undefined {
     if (this.#hasher === undefined)
       return this.#restoredBytes > hashedSnapshotBytesMax ? null : undefined
-    const isExact = this.#versions.baseline?.isExact === true
-    this.#hasher.fillsInDefaults = !isExact
-    const digest = this.#hasher.hash(this.#state, false, true)
-    // With the initial state in the log, the state does not depend on the program's version.
-    return digest && isExact ? { ...digest, basis: 0 } : digest
+    this.#hasher.fillsInDefaults = this.#versions.baseline?.isExact !== true
+    return this.#hasher.hash(this.#state, false, true)
   }
 
   /** Inserts a timestamp and a seed at the beginning of a call's JSON. */

@@ -19,6 +19,9 @@ const valueOverheadBytes = 16
 /** A larger state is not hashed or compared, because hashing blocks the event loop. */
 export const hashedBytesMax: number = 128 * 1024
 
+/** Measuring a plain object lists all its keys. A replay record may list this many on average. */
+const listedKeysPerRecord = 500
+
 /** Hashes the states of a program. */
 export class StateHasher {
   /**
@@ -31,12 +34,16 @@ export class StateHasher {
   readonly #featuresHash: number
   /** The largest size that was seen. After a large state, hashing stops, as measuring is slow. */
   #largestBytes: number
+  /** The number of replay records that get no digest, because the last attempt was costly. */
+  #recordsToSkip = 0
+  readonly #hasCyclicDefaults: boolean
 
   constructor(features: Features, initial: unknown) {
     const walk = new HashTraversal(hashedBytesMax)
     this.#defaults = walk.membersOf(initial) ?? new Map()
     this.#featuresHash = hashOfText(JSON.stringify([features, ...this.#defaults.keys()]))
     this.#largestBytes = walk.bytes
+    this.#hasCyclicDefaults = walk.hasCycle
   }
 
   /** Passes a snapshot's chunks through, and disables hashing if they show a large state. */
@@ -53,28 +60,40 @@ export class StateHasher {
   hash(state: unknown, isUnlimited = false, isForReplay = false): StateDigest | null {
     // A replay record tries a moderately large state again, because it may have shrunk.
     if (this.#largestBytes > (isForReplay ? 16 : 1) * hashedBytesMax && !isUnlimited) return null
+    if (isForReplay && this.#recordsToSkip > 0) {
+      this.#recordsToSkip -= 1
+      return null
+    }
     // `count++` on a field that does not exist yet stores NaN, which the activation replaces.
     const isIgnored = isForReplay ? Number.isNaN : undefined
     const walk = new HashTraversal(isUnlimited ? Infinity : hashedBytesMax, isIgnored)
     const members = walk.membersOf(state)
     if (walk.isTooLarge) this.#largestBytes = Math.max(this.#largestBytes, walk.bytes)
+    if (isForReplay) this.#recordsToSkip = Math.floor(walk.keysListedInVain / listedKeysPerRecord)
     if (members === null) return null
     let digest = 0
     for (const [key, hash] of members) digest = addToHash(digest, key, hash)
     for (const [key, hash] of this.fillsInDefaults ? this.#defaults : []) {
       if (!members.has(key)) digest = addToHash(digest, key, hash)
     }
-    return { digest, basis: this.#featuresHash, bytes: walk.bytes }
+    // With the initial state in the log, a replay does not depend on the program's version.
+    const basis = isForReplay && !this.fillsInDefaults ? 0 : this.#featuresHash
+    // Releases up to 0.5.0 hash a cycle differently, so they must not compare such a digest.
+    const hasCycle = walk.hasCycle || (this.fillsInDefaults && this.#hasCyclicDefaults)
+    return { digest, basis: hasCycle ? mixHash(basis, 1) : basis, bytes: walk.bytes }
   }
 }
 
 class HashTraversal {
   /** The estimated size of the visited values. An object is counted before it is traversed. */
   bytes = 0
+  hasCycle = false
+  /** The number of keys of the plain object that has exceeded the limit, if one has. */
+  keysListedInVain = 0
   readonly #bytesMax: number
   readonly #isIgnored: (value: unknown) => boolean
-  /** The hash of each visited object; 0 while it is being hashed, which ends cycles. */
-  readonly #hashes = new Map<unknown, number>()
+  /** The hash of each visited object; null while it is being hashed, which ends cycles. */
+  readonly #hashes = new Map<unknown, number | null>()
 
   constructor(bytesMax: number, isIgnored: (value: unknown) => boolean = () => false) {
     this.#isIgnored = isIgnored
@@ -108,14 +127,20 @@ class HashTraversal {
       const [value, opened] = top
       if (opened !== undefined) this.#hashes.set(value, this.#hashOfParts(opened))
       if (this.#hashes.has(value)) continue
-      this.bytes += valueOverheadBytes * (1 + sizeOf(value))
-      if (this.isTooLarge) return false
+      const size = sizeOf(value)
+      this.bytes += valueOverheadBytes * (1 + size)
+      if (this.isTooLarge) {
+        if (size > 0 && !(Symbol.iterator in Object(value))) this.keysListedInVain = size
+        return false
+      }
       const parts = partsOf(value)
       if (parts instanceof Unsupported) return false
-      this.#hashes.set(value, 0)
+      this.#hashes.set(value, null)
       stack.push([value, parts])
       parts.items.forEach(found)
-      for (const [key, member] of parts.properties) {
+      // The hash of a cycle depends on where the traversal enters it, so the order must be fixed.
+      const properties = parts.kind === 'Object' ? sortedByKey(parts.properties) : parts.properties
+      for (const [key, member] of properties) {
         found(key)
         found(member)
       }
@@ -136,9 +161,15 @@ class HashTraversal {
   }
 
   #hashOf(value: unknown): number {
-    if (hasIdentity(value)) return this.#hashes.get(value) as number
-    return mixHash(hashOfText(typeof value), hashOfText(String(value)))
+    if (!hasIdentity(value)) return mixHash(hashOfText(typeof value), hashOfText(String(value)))
+    const hash = this.#hashes.get(value)
+    if (hash === null) this.hasCycle = true
+    return hash ?? 0
   }
+}
+
+function sortedByKey(properties: ObjectParts['properties']): ObjectParts['properties'] {
+  return properties.toSorted(([one], [other]) => (one < other ? -1 : 1))
 }
 
 /** Returns the properties that the snapshots of all releases preserve. */
