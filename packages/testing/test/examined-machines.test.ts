@@ -3,6 +3,7 @@
 import { defineMachine, KontikiError } from 'kontiki'
 import { afterEach, describe, expect, test } from 'vitest'
 import { Counter, type CounterCommand, value } from '../../../test/harness/machines.ts'
+import { collectWarnings } from '../../../test/harness/warnings.ts'
 import { ClusterError, openCluster } from '../src/index.ts'
 import { closeClusters, failureOf, open, opened } from './clusters.ts'
 
@@ -99,6 +100,29 @@ describe('an incorrect state machine is reported', () => {
     )
     expect(problem).toContain('a snapshot changed while it was read')
   })
+
+  test.each([
+    ['reads the live state', undefined, 1],
+    ['reads the live state', false, 0],
+    ['captures the state', undefined, 0],
+  ])(
+    'by warnings if its snapshot %s, with concurrentSnapshot %s: %i',
+    async (how, setting, count) => {
+      const warnings = collectWarnings()
+      class Lazy extends Counter {
+        readonly concurrentSnapshot = setting
+        override *snapshot(): Iterable<Uint8Array> {
+          const state = how === 'captures the state' ? { ...this } : this
+          yield Buffer.from(`[${state.value},`)
+          yield Buffer.from(`${state.applied}]`)
+        }
+      }
+      const cluster = open(3, { stateMachine: () => new Lazy(), snapshotEveryEntries: 4 })
+      for (let i = 0; i < 12; i++) await cluster.propose({ add: 1 })
+      await cluster.settle()
+      expect(warnings).toEqual(Array(count).fill(expect.stringContaining('set concurrentSnapshot')))
+    },
+  )
 
   test('but not if it throws: only the command fails, as on real servers', async () => {
     const cluster = open(3, { snapshotEveryEntries: 1 })

@@ -18,6 +18,8 @@ import {
   Applier,
   DiskRunner,
   type Outcome,
+  type ProgramMachine,
+  primeChunks,
   type Runner,
   SessionMachine,
 } from 'kontiki/internal/state-machine'
@@ -43,6 +45,8 @@ interface UnreadSnapshot {
   readonly expected: Uint8Array
   readonly taken: Uint8Array[]
   readonly rest: Iterator<Uint8Array>
+  /** Whether a real server would let commands change the chunks only if the state were large. */
+  readonly isUnguarded: boolean
 }
 
 export class Examiner {
@@ -118,12 +122,19 @@ export class Examiner {
     const whole = comparableBytes(chunks)
     agreement.snapshot(id, index, whole, machine.compared?.digestState?.(true)?.digest, name)
     this.#checkRestore(index, chunks, whole)
-    const rest = machine.snapshot()[Symbol.iterator]()
+    const unguarded = (machine.compared as ProgramMachine | null)?.unguardedSnapshot?.()
+    const rest = (unguarded ? primeChunks(unguarded) : machine.snapshot())[Symbol.iterator]()
     const taken: Uint8Array[] = []
     // Every second check reads one chunk now, and the rest after more commands are applied.
     this.#snapshotCheckCount += 1
     if (this.#snapshotCheckCount % 2 === 0) takeNextChunk(rest, taken)
-    this.#unreadSnapshot = { index, expected: whole, taken, rest }
+    this.#unreadSnapshot = {
+      index,
+      expected: whole,
+      taken,
+      rest,
+      isUnguarded: unguarded !== undefined,
+    }
   }
 
   #checkRestore(index: LogIndex, chunks: readonly Uint8Array[], whole: Uint8Array): void {
@@ -149,11 +160,24 @@ export class Examiner {
   /** Reads the rest of the snapshot taken at the last check, and compares it. */
   #finishReadingSnapshot(): void {
     if (this.#unreadSnapshot === null) return
-    const { index, expected, taken, rest } = this.#unreadSnapshot
+    const { index, expected, taken, rest, isUnguarded } = this.#unreadSnapshot
     this.#unreadSnapshot = null
-    while (takeNextChunk(rest, taken));
+    try {
+      while (takeNextChunk(rest, taken));
+    } catch (error) {
+      if (!isUnguarded) throw error
+    }
     const read = comparableBytes(taken)
     if (bytesEqual(expected, read)) return
+    if (isUnguarded) {
+      this.#options.agreement.warnOnce(
+        'KONTIKI_SNAPSHOT_CONCURRENT',
+        `the snapshot of ${this.#options.name ?? 'the state machine'} reads the live state; once ` +
+          'the state is large, commands run meanwhile, and a restart applies them twice; set ' +
+          'concurrentSnapshot of the state machine to false, so that commands always wait',
+      )
+      return
+    }
     const [one, other] = differenceOf(expected, read)
     this.#options.problem(
       `a snapshot changed while it was read: that of ${this.#options.id} at index ${index} was ` +
@@ -195,10 +219,21 @@ export class ReplicaComparison {
   readonly entries: Map<LogIndex, Entry> = new Map()
   readonly #results = new Map<LogIndex, ReportedValue>()
   readonly #snapshots = new Map<string, ReportedValue>()
+  readonly #warnings = new Set<string>()
   readonly #onDisagreement: (problem: string) => void
 
   constructor(disagree: (problem: string) => void) {
     this.#onDisagreement = disagree
+  }
+
+  /** Emits a process warning once for all servers of the cluster. */
+  warnOnce(code: string, text: string): void {
+    // A browser has no `process`.
+    const { process } = globalThis as {
+      process?: { emitWarning?(text: string, details: object): void }
+    }
+    if (!this.#warnings.has(text)) process?.emitWarning?.(text, { type: 'KontikiWarning', code })
+    this.#warnings.add(text)
   }
 
   result(by: ServerId, index: LogIndex, outcome: Outcome): void {
