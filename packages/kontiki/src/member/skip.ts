@@ -21,9 +21,9 @@ import {
   snapshot,
 } from '../raft/index.ts'
 import {
-  checkReplay,
   decodeRecords,
   ReplayChanged,
+  ReplayCheck,
   replayDigests,
   watchClock,
 } from '../replica/index.ts'
@@ -145,13 +145,14 @@ export class IndexSkip {
       this.#save({ lastIndex, lastTerm: term, configuration: command }, raised, done)
     }
     const records = decodeRecords(directory?.replayStorage.stored ?? noBytes)
-    watchClock(machine, records.length > 0)
+    const replayCheck = new ReplayCheck(this.#parts.plan?.snapshots.acceptChangedReplay)
+    watchClock(machine, replayCheck.needsClockWatch(records))
     const check = (entry: Entry, results: number): void => {
       const record = records.find((one) => one.index === entry.index && one.term === entry.term)
       if (record === undefined) return
-      const { plan, clock, warn } = this.#parts
+      const { clock, warn } = this.#parts
       const digests = replayDigests(machine, null)()
-      const problem = checkReplay(record, results, digests, plan?.snapshots.acceptChangedReplay)
+      const problem = replayCheck.compare(record, results, digests)
       // There are no listeners yet during the start.
       if (problem !== null) clock.soon(() => warn?.('REPLAY_CHANGED', problem))
     }

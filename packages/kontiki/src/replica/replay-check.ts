@@ -2,6 +2,7 @@
  * Compares the replay after a restart with what this server had computed before it. Comparing the
  * servers with each other shows nothing if all of them have got a changed program.
  */
+import { runtimeId } from '../base/runtime-id.ts'
 import { LocalFailure } from '../state-machine/index.ts'
 import type { MachineDigest } from './replay-digests.ts'
 import type { ReplayRecord } from './replay-records.ts'
@@ -13,41 +14,79 @@ export class ReplayChanged extends LocalFailure {
   override readonly name: string = 'ReplayChanged'
 }
 
-/**
- * Throws {@link ReplayChanged} if the server must stop. Otherwise returns a warning, or null if the
- * replay is unchanged. `acceptsChanges` is the setting `acceptChangedReplay`.
- */
-export function checkReplay(
-  before: ReplayRecord,
-  results: number,
-  digests: readonly (MachineDigest | null)[],
-  acceptsChanges: boolean | undefined,
-): string | null {
-  const comparable = digests.filter((one): one is MachineDigest =>
-    before.states.has(one?.key ?? -1),
-  )
-  const changed = comparable.filter(({ key, digest }) => before.states.get(key) !== digest)
-  const hasOtherResults = results !== before.results
-  if (changed.length === 0 && (!hasOtherResults || comparable.length === digests.length))
-    return null
-  const isCertain = changed.some(({ isOfSnapshot }) => hasOtherResults || !isOfSnapshot)
-  const names = changed.map(({ name }) => name).join(', ')
-  const difference =
-    changed.length === 0 ? 'other results' : `another state${names && ` of ${names}`}`
-  const harmless = changed.length === 0 ? 'results have' : 'snapshot() has'
-  const problem =
-    `the commands through entry ${before.index} give ${difference} ` +
-    'than before the restart: the program has changed the rule of an old command, or is not ' +
-    `deterministic${isCertain ? '' : `, unless only its ${harmless} a new format`}`
-  const remedy = 'start the previous program, and give the new rule a new command or version'
-  const undo = 'start the previous program, once with snapshots.acceptChangedReplay set to true'
-  // Members can agree on a rounded time, which not even the previous program would reproduce.
-  const isReproducible = before.isAgreed && changed.some(({ hasReadClock }) => !hasReadClock)
-  if (acceptsChanges ?? !(isCertain && isReproducible)) {
-    return `${problem}; the next snapshot makes the change final; if it is a mistake, ${undo}`
+const remedyAfterStop =
+  'the data is intact, so start the previous program, and give the new rule a new command or ' +
+  'version; to serve the changed state instead, set snapshots.acceptChangedReplay to true'
+
+const remedyAfterWarning =
+  'the next snapshot makes the change final; if it is a mistake, correct the program, or roll it ' +
+  'back if that is still possible, and start it once with snapshots.acceptChangedReplay set to true'
+
+/** Decides whether a changed replay stops the server or causes a warning. */
+export class ReplayCheck {
+  readonly runtime: number = runtimeId()
+  readonly #acceptsChanges: boolean | undefined
+
+  /** `acceptsChanges` is the setting `acceptChangedReplay`. */
+  constructor(acceptsChanges: boolean | undefined) {
+    this.#acceptsChanges = acceptsChanges
   }
-  throw new ReplayChanged(
-    `${problem}; the data is intact, so ${remedy}; to serve the changed state instead, set ` +
-      'snapshots.acceptChangedReplay to true',
-  )
+
+  /** Whether a replay that differs from this record can stop the server. */
+  canStop({ isAgreed, states, runtime }: ReplayRecord): boolean {
+    if (this.#acceptsChanges !== undefined) return !this.#acceptsChanges
+    return isAgreed && states.size > 0 && runtime === this.runtime
+  }
+
+  /** Whether the verdict on one of these records depends on the commands' use of the clock. */
+  needsClockWatch(records: readonly ReplayRecord[]): boolean {
+    return this.#acceptsChanges === undefined && records.some((record) => this.canStop(record))
+  }
+
+  /**
+   * Throws {@link ReplayChanged} if the server must stop. Otherwise returns a warning, or null if
+   * the replay is unchanged.
+   */
+  compare(
+    before: ReplayRecord,
+    results: number,
+    digests: readonly (MachineDigest | null)[],
+  ): string | null {
+    const comparable = digests.filter((one): one is MachineDigest =>
+      before.states.has(one?.key ?? -1),
+    )
+    const changed = comparable.filter(({ key, digest }) => before.states.get(key) !== digest)
+    const hasOtherResults = results !== before.results
+    if (changed.length === 0 && (!hasOtherResults || comparable.length === digests.length))
+      return null
+    const certain = changed.filter(({ isOfSnapshot }) => hasOtherResults || !isOfSnapshot)
+    const names = changed.map(({ name }) => name).join(', ')
+    const difference =
+      changed.length === 0 ? 'other results' : `another state${names && ` of ${names}`}`
+    const harmless = changed.length === 0 ? 'results have' : 'snapshot() has'
+    const problem =
+      `the commands through entry ${before.index} give ${difference} than before the restart: ` +
+      this.#likelyCause(before, changed) +
+      (certain.length > 0 ? '' : `, unless only its ${harmless} a new format`)
+    // Members can agree on a rounded time, which not even the previous program would reproduce.
+    const isChangedRule = certain.some(({ hasReadClock }) => !hasReadClock)
+    if (this.canStop(before) && (isChangedRule || this.#acceptsChanges === false)) {
+      throw new ReplayChanged(`${problem}; ${remedyAfterStop}`)
+    }
+    return `${problem}; ${remedyAfterWarning}`
+  }
+
+  #likelyCause({ runtime }: ReplayRecord, changed: readonly MachineDigest[]): string {
+    const rule = 'the program has changed the rule of an old command'
+    if (changed.length > 0 && changed.every(({ hasReadClock }) => hasReadClock)) {
+      return `a command reads the clock or Math.random(), which no replay repeats; otherwise ${rule}`
+    }
+    const program = `${rule}, or is not deterministic (it may read the clock)`
+    if (runtime === this.runtime) return program
+    return (
+      `the runtime ${runtime === null ? 'may have' : 'has'} changed (the version of Node.js, the ` +
+      'platform, the time zone or the locale), so built-in functions such as Math.pow can give ' +
+      `different results; otherwise ${program}`
+    )
+  }
 }

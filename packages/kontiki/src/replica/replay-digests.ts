@@ -10,7 +10,7 @@ export interface MachineDigest extends Omit<StateDigest, 'basis'> {
   readonly key: number
   /** Whether it is the digest of a snapshot, whose bytes can differ for equal states. */
   readonly isOfSnapshot: boolean
-  /** Whether a replayed command has called `Date.now()`. */
+  /** Whether a replayed command has read the clock or `Math.random()`. */
   readonly hasReadClock: boolean
 }
 

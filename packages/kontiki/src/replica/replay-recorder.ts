@@ -9,15 +9,17 @@
 import { bytesEqual } from '../base/bytes.ts'
 import {
   type Entry,
+  type InstallSnapshotRequest,
   type LogIndex,
   leaderIdOf,
+  type Message,
   type RaftState,
   type ServerId,
   serversOf,
 } from '../raft/index.ts'
 import type { Outcome, SessionMachine } from '../state-machine/index.ts'
 import { ReplayAgreement } from './replay-agreement.ts'
-import { checkReplay } from './replay-check.ts'
+import { ReplayCheck } from './replay-check.ts'
 import type { MachineDigest } from './replay-digests.ts'
 import {
   decodeRecords,
@@ -55,11 +57,12 @@ const [closingPollsMax, closingPollMs] = [40, 5]
 export class ReplayRecorder {
   readonly #parts: RecorderParts
   /** The stored records that the replay has not reached, the oldest first. */
-  #unchecked: ReplayRecord[]
+  #unchecked: readonly ReplayRecord[] = []
   #stored: Uint8Array
   #latest: ReplayRecord | null = null
   #agreed: ReplayRecord | null = null
   readonly #agreement: ReplayAgreement
+  readonly #replayCheck: ReplayCheck
   /** The last entry that may have changed the state. Its index is 0 if there was none. */
   readonly #change = { index: 0, term: 0, results: 0, timeMs: -1, appliedAt: 0 }
   #lastApplied: LogIndex = 0
@@ -74,24 +77,56 @@ export class ReplayRecorder {
 
   constructor(parts: RecorderParts) {
     this.#parts = parts
-    this.#agreement = new ReplayAgreement(parts.state, (key, where) => {
+    this.#replayCheck = new ReplayCheck(parts.acceptsChanges)
+    this.#agreement = new ReplayAgreement(parts.state, (key, difference) => {
       const name = this.#additional.find((one) => one.key === key)?.name
-      const cause = 'a rule differs, or is not deterministic'
-      if (name) this.#warnOnce('DIVERGED', `the states of ${name} ${where}: ${cause}`)
+      if (name) this.#warnOnce('DIVERGED', `the states of ${name} ${difference}`)
     })
     this.#stored = parts.storage.stored
     const { lastIndex } = parts.state.log
-    this.#unchecked = decodeRecords(this.#stored).filter(({ index }) => index <= lastIndex)
-    parts.watchClock(this.#unchecked.length > 0)
+    this.#keepUnchecked(decodeRecords(this.#stored).filter(({ index }) => index <= lastIndex))
+  }
+
+  /** Whether the replay has yet to pass a stored record. The server is not ready until then. */
+  get isPending(): boolean {
+    return this.#unchecked.length > 0
   }
 
   /** Whether replayed commands are not checked yet. Their state must not be stored or reported. */
   get isUnchecked(): boolean {
-    return this.#unchecked.length > 0 && this.#change.index > 0
+    return this.isPending && this.#change.index > 0
+  }
+
+  /**
+   * Returns the message that the core gets for a chunk of the leader's snapshot. Installing the
+   * snapshot would discard the log before the check, and let a changed program pass. So until the
+   * check, a chunk only announces that the entry of a record is committed, which starts the replay.
+   * That is safe, because this server has applied that entry before. The leader resends the chunk.
+   */
+  postponeSnapshot(request: InstallSnapshotRequest): Message {
+    const { from, to, term, snapshot } = request
+    const { log, currentTerm } = this.#parts.state
+    const record = this.#unchecked.findLast((one) => {
+      const isCovered = one.index < snapshot.lastIndex && one.term <= snapshot.lastTerm
+      return isCovered && log.matches(one.index, one.term) && this.#replayCheck.canStop(one)
+    })
+    if (record === undefined || term < currentTerm) return request
+    return {
+      kind: 'appendEntriesRequest',
+      from,
+      to,
+      term,
+      prevLogIndex: record.index,
+      prevLogTerm: record.term,
+      entries: [],
+      leaderCommit: record.index,
+      requestId: request.requestId,
+      isAnnouncement: true,
+    }
   }
 
   restored(index: LogIndex): void {
-    this.#unchecked = this.#unchecked.filter((record) => record.index > index)
+    this.#keepUnchecked(this.#unchecked.filter((record) => record.index > index))
     this.#lastApplied = index
     this.#change.index = 0
   }
@@ -102,7 +137,7 @@ export class ReplayRecorder {
     const change = this.#change
     this.#lastApplied = index
     // A recovery from a lost majority can have replaced the entry of a record.
-    while (term > (this.#unchecked[0]?.term ?? term)) this.#unchecked.shift()
+    while (term > (this.#unchecked[0]?.term ?? term)) this.#keepUnchecked(this.#unchecked.slice(1))
     const isDue = index === this.#unchecked[0]?.index
     const isActivation = kind === 'session' && outcome.kind === 'nothing'
     if (!('index' in outcome || isActivation || isDue)) return
@@ -167,14 +202,18 @@ export class ReplayRecorder {
     if (record.index === this.#change.index) this.#record()
   }
 
+  #keepUnchecked(records: readonly ReplayRecord[]): void {
+    this.#unchecked = records
+    this.#parts.watchClock(this.#replayCheck.needsClockWatch(records))
+  }
+
   #check(before: ReplayRecord): void {
-    const { digests, acceptsChanges } = this.#parts
-    const now = digests()
+    const now = this.#parts.digests()
     const isSameEntry = before.term === this.#change.term
     const problem = isSameEntry
-      ? checkReplay(before, this.#change.results, now, acceptsChanges)
+      ? this.#replayCheck.compare(before, this.#change.results, now)
       : null
-    this.#unchecked.shift()
+    this.#keepUnchecked(this.#unchecked.slice(1))
     if (problem === null) this.#agreement.provenIndex = before.index
     else this.#warnOnce('REPLAY_CHANGED', problem)
     this.#adopt(now, before.isAgreed && isSameEntry && problem === null)
@@ -186,10 +225,9 @@ export class ReplayRecorder {
   }
 
   #record(): void {
-    if (this.#unchecked.length > 0 || this.#change.index <= (this.#latest?.index ?? 0)) return
-    const { isReadable, watchClock, digests, now } = this.#parts
+    if (this.isPending || this.#change.index <= (this.#latest?.index ?? 0)) return
+    const { isReadable, digests, now } = this.#parts
     if (!isReadable()) return
-    watchClock(false)
     const [startedAt, found] = [now(), digests()]
     this.#hashingMs = [now() - startedAt, this.#hashingMs[0]]
     this.#adopt(found, false)
@@ -208,7 +246,7 @@ export class ReplayRecorder {
     this.#additional = known.filter(({ name, isOfSnapshot }) => name !== '' && !isOfSnapshot)
     const { index, term, results } = this.#change
     const states = new Map(known.map(({ key, digest }) => [key, digest]))
-    this.#latest = { index, term, results, states, isAgreed }
+    this.#latest = { index, term, results, states, isAgreed, runtime: this.#replayCheck.runtime }
     if (isAgreed) this.#agree(this.#latest)
     this.#report(this.#latest)
     this.#count(this.#latest, this.#parts.state.id)
@@ -222,7 +260,7 @@ export class ReplayRecorder {
   #count(record: ReplayRecord, from: ServerId): void {
     const verdict = this.#agreement.add(record, from)
     if (verdict === null) return
-    if (verdict !== 'dissent') this.#agree(verdict)
+    if (verdict !== 'outvoted') this.#agree(verdict)
     else if ((this.#agreed?.index ?? 0) > this.#agreement.provenIndex) {
       this.#agreed = null
       this.#latest &&= { ...this.#latest, isAgreed: false }
@@ -242,7 +280,7 @@ export class ReplayRecorder {
   #store(): void {
     const { state, storage } = this.#parts
     const [agreed, latest] = [this.#agreed, this.#latest]
-    if (this.#unchecked.length > 0 || latest === null) return
+    if (this.isPending || latest === null) return
     // A follower can apply an entry before it has saved it. No replay would reach that record.
     if ((agreed ?? latest).index > state.durableIndex) return
     const bytes = encodeRecords(agreed && agreed.index < latest.index ? [agreed, latest] : [latest])

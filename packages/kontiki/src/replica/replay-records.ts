@@ -13,8 +13,10 @@ export interface ReplayRecord {
   readonly results: number
   /** The digests of the states. A key identifies a state machine, and how its digest is made. */
   readonly states: ReadonlyMap<number, number>
-  /** Whether a majority of several voters has reported the same digests, and no member others. */
+  /** Whether a majority of several voters has reported the same digests. */
   readonly isAgreed: boolean
+  /** The `runtimeId` of the process that made the record; null in a record of release 0.5.0. */
+  readonly runtime: number | null
 }
 
 /** The most digests of states in a record, so that two records fit into one sector of a disk. */
@@ -22,11 +24,16 @@ export const recordedStatesMax = 16
 
 const version = 1
 
+/** The runtime is stored like a digest, under a key that no state has. Release 0.5.0 ignores it. */
+const runtimeKey = 2 ** 32
+
 export function encodeRecords(records: readonly ReplayRecord[]): Uint8Array {
   const writer = new ByteWriter().byte(version)
-  for (const { index, term, results, states, isAgreed } of records) {
-    writer.number(index).number(term).number(results).byte(Number(isAgreed)).byte(states.size)
-    for (const [key, digest] of states) writer.number(key).number(digest)
+  for (const { index, term, results, states, isAgreed, runtime } of records) {
+    const pairs = new Map(states)
+    if (runtime !== null) pairs.set(runtimeKey, runtime)
+    writer.number(index).number(term).number(results).byte(Number(isAgreed)).byte(pairs.size)
+    for (const [key, digest] of pairs) writer.number(key).number(digest)
   }
   return writer.finish()
 }
@@ -40,7 +47,9 @@ export function decodeRecords(bytes: Uint8Array): ReplayRecord[] {
     const [index, term, results] = [reader.number(), reader.number(), reader.number()]
     const [isAgreed, length] = [reader.byte() === 1, reader.byte()]
     const states = new Map(Array.from({ length }, () => [reader.number(), reader.number()]))
-    records.push({ index, term, results, states, isAgreed })
+    const runtime = states.get(runtimeKey) ?? null
+    states.delete(runtimeKey)
+    records.push({ index, term, results, states, isAgreed, runtime })
   }
   return reader.hasFailed ? [] : records
 }

@@ -197,7 +197,14 @@ export class Replica {
       if (message.kind === 'appendEntriesRequest' && message.offer !== undefined) {
         this.#events.offered?.(message.offer, message.term)
       }
-      this.#server.receive(message)
+      // A replica that fetches its state cannot replay its log.
+      if (
+        message.kind === 'installSnapshotRequest' &&
+        this.replay !== null &&
+        this.fetch === null
+      ) {
+        this.#server.receive(this.replay.postponeSnapshot(message))
+      } else this.#server.receive(message)
       this.#observations.observer?.received(message)
     } else this.counters.termLeaps += 1
   }
@@ -316,7 +323,15 @@ export class Replica {
     const moved = own && own !== this.#addressOf(status.id) ? { configuredAddress: own } : {}
     const measured = this.#parts.measured?.()
     const reads = this.#service.queriesServed + this.#directReads
-    return { ...status, ...moved, ...measured, reads, addresses: Object.fromEntries(reached) }
+    const replay = this.replay?.isPending === true && { checksReplay: true }
+    return {
+      ...status,
+      ...moved,
+      ...measured,
+      ...replay,
+      reads,
+      addresses: Object.fromEntries(reached),
+    }
   }
 
   #briefStatus(): { cluster: object; clock: ServerStatus['clock'] } {

@@ -665,7 +665,8 @@ export interface SnapshotOptions {
   /**
    * What a member does if its program computes another state from the log than before the restart:
    * with true it warns, and with false it stops with `REPLAY_CHANGED`. By default it stops only if
-   * the change is certain and the members had agreed on the state. Use false in new programs.
+   * the change is certain and the members had agreed on the state. With false, a new format of
+   * your own snapshot stops the member too.
    */
   readonly acceptChangedReplay?: boolean | undefined
 }

@@ -29,7 +29,9 @@ const program = (version: number, fee = 0) =>
     },
   })
 
-const seeds = Array.from({ length: 300 }, (_, at) => at + 1)
+/** `SEED=1001` runs the seeds from 1001 on. */
+const firstSeed = Number(process.env.SEED ?? 1)
+const seeds = Array.from({ length: 300 }, (_, at) => firstSeed + at)
 
 test.each(seeds)('seed %i', async (seed) => {
   const random = new Random(seed)

@@ -1,5 +1,5 @@
 /** The check of a replay after kills, under load, and with weak evidence, in simulated time. */
-import { expect, onTestFinished, test, vi } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import { defineMachine } from '../../src/index.ts'
 import {
   decodeRecords,
@@ -7,60 +7,8 @@ import {
   recordedStatesMax,
 } from '../../src/replica/replay-records.ts'
 import { runnerOf } from '../../src/state-machine/index.ts'
-import { Cluster } from '../library/simulated.ts'
-
-interface Program {
-  readonly fee?: number
-  /** The length to which the snapshot is padded. */
-  readonly bytes?: number
-  readonly note?: (id: string, total: number) => unknown
-  readonly isExact?: boolean
-  readonly snapshots?: object
-}
-
-function account(id: string, { fee = 0, bytes = 0, note, isExact }: Program) {
-  let total = 0
-  const text = () => JSON.stringify([total, note?.(id, total)])
-  return {
-    apply: ({ add }: { add: number }) => (total += add - fee),
-    query: () => total,
-    snapshot: () => [Buffer.from(text().padEnd(bytes))],
-    restore([chunk]: Uint8Array[]) {
-      total = JSON.parse(`${Buffer.from(chunk as Uint8Array)}`)[0]
-    },
-    ...(isExact && {
-      digestState: () => ({ digest: total + 1000 * text().length, basis: 0, bytes: 8 }),
-    }),
-  }
-}
-
-async function start(program: Program | (() => object) = {}, ids = 'abc') {
-  const cluster = await Cluster.start(ids.length, {}, 0)
-  /** Opens members, and returns the codes of their warnings and errors, or else `serves`. */
-  const open = async (next = program, which = ids): Promise<string> => {
-    const seen = new Set<string>()
-    for (const id of which) {
-      const { snapshots } = next as Program
-      const stateMachine = typeof next === 'function' ? next() : account(id, next)
-      const server = await cluster.open(id, { stateMachine, snapshots } as never)
-      server.on('warning', ({ code }) => code === 'REPLAY_CHANGED' && seen.add('warns'))
-      server.on('error', (error) => seen.add(Reflect.get(error, 'code')))
-    }
-    await cluster.sleep(4000)
-    return [...seen].join() || 'serves'
-  }
-  const close = (which = ids) => Promise.all([...which].map((id) => cluster.close(id)))
-  const client = cluster.client()
-  const add = async (count: number, pauseMs = 0) => {
-    for (let done = 0; done < count; done++) {
-      if (pauseMs > 0) await cluster.sleep(pauseMs)
-      await client.propose({ add: 10 })
-    }
-  }
-  const restart = (next: typeof program, which = ids) => close(which).then(() => open(next, which))
-  await open()
-  return { cluster, client, open, close, add, restart, total: () => client.query(null as never) }
-}
+import type { Cluster } from '../library/simulated.ts'
+import { account, type Program, start } from './replay-cluster.ts'
 
 test('a close at once after a command covers that command', async () => {
   const { add, restart } = await start({ isExact: true })
@@ -186,19 +134,6 @@ test('after a warning, the leader still judges the results of the replay', async
   expect(await restart({ bytes: large, fee: 1 }, 'c')).toBe('warns,DIVERGED')
 })
 
-test('an unchanged program that stores a rounded time only warns', async () => {
-  const now = vi.spyOn(Date, 'now').mockReturnValue(5000)
-  onTestFinished(() => now.mockRestore())
-  const { add, restart } = await start(() => {
-    const machine = account('', {})
-    return { ...machine, apply: () => machine.apply({ add: Math.floor(Date.now() / 1000) }) }
-  })
-  await add(3)
-  now.mockReturnValue(9000)
-  expect(await restart(undefined as never)).toBe('warns')
-  expect(Date.now).toBe(now)
-})
-
 const large = 2 * 1024 * 1024
 
 test.each<[string, Program, Program, string]>([
@@ -237,12 +172,57 @@ test.each([
   [2, 20, 'REPLAY_CHANGED'],
   [20, 20, 'REPLAY_CHANGED'],
 ])(
-  'if a state differed after command %i of %i, a change gives: %s',
+  'if all states differed after command %i of %i, a change gives: %s',
   async (at, count, expected) => {
-    const note = (id: string, total: number) => (id === 'c' && total === 10 * at ? 'late' : null)
+    const note = (id: string, total: number) =>
+      total === 10 * at ? 'x'.repeat('abc'.indexOf(id)) : null
     const { add, restart } = await start({ note, isExact: true })
     await add(count, 1100)
     expect(await restart({ note: () => 'much later', isExact: true }, 'a')).toBe(expected)
+  },
+)
+
+test.each([0, 3])(
+  'one changed member leaves the agreement of the others, %i commands later',
+  async (count) => {
+    const { cluster, add, restart } = await start({ isExact: true })
+    await add(3)
+    const changed = { isExact: true, note: () => 'changed' }
+    expect(await restart({ ...changed, snapshots: { acceptChangedReplay: true } }, 'c')).toBe(
+      'warns',
+    )
+    // After a snapshot, only a new agreement can stop the member.
+    if (count > 0) await cluster.admin().takeSnapshot(cluster.addresses.a as string)
+    await add(count, 1100)
+    expect(await restart(changed, 'a')).toBe('REPLAY_CHANGED')
+  },
+)
+
+test.each<[string, Program, string, number]>([
+  ['the previous program', {}, 'serves', 0],
+  ['an accepted change', { fee: 1, snapshots: { acceptChangedReplay: true } }, 'serves', 2],
+])(
+  'a stopped member that needs a snapshot stops again, until it gets %s',
+  async (_, next, reaction, fees) => {
+    const { cluster, client, add, restart, total } = await start()
+    await add(3)
+    expect(await restart({ fee: 1 }, 'a')).toBe('REPLAY_CHANGED')
+    const statusOf = (id: string) => cluster.running.get(id)?.status() ?? expect.fail(id)
+    const { lastLogIndex } = statusOf('a')
+    await cluster.waitFor('the trimmed logs', async () => {
+      await client.propose({ add: 10, padding: 'x'.repeat(900_000) } as never)
+      await cluster.sleep(3000)
+      for (const id of 'bc') await cluster.admin().takeSnapshot(cluster.addresses[id] as string)
+      return [...'bc'].every((id) => statusOf(id).firstLogIndex > lastLogIndex + 1)
+    })
+    await add(2)
+    const strict = { acceptChangedReplay: false }
+    for (const snapshots of [{}, strict, {}]) {
+      expect(await restart({ fee: 1, snapshots }, 'a')).toBe('REPLAY_CHANGED')
+    }
+    expect(await restart(next, 'a')).toBe(reaction)
+    const local = await cluster.running.get('a')?.query(null as never, { consistency: 'stale' })
+    expect(local).toBe((await total()) - fees)
   },
 )
 
@@ -280,6 +260,29 @@ test.each<[string, (state: Tally, version: number) => unknown, string]>([
   expect(await restart(program(2))).toBe(expected)
 })
 
+test('a corrected program undoes the change of one voter after the activation', async () => {
+  type State = { total: number; history?: number[] }
+  const program = (version: number, historyFrom: number) => () =>
+    defineMachine({
+      version,
+      state: (): State => (version > 1 ? { total: 0, history: [] } : { total: 0 }),
+      commands: {
+        add(state, _, context) {
+          if (context.version >= historyFrom) (state.history as number[]).push(10)
+          state.total += 10
+          return state.total
+        },
+      },
+    }).create()
+  const { cluster, client, restart, warnings } = await start(program(1, 2), 'a')
+  await client.propose(['add'] as never)
+  expect(await restart(program(2, 1))).toBe('warns')
+  expect((await cluster.leader()).status().features?.active?.version).toBe(2)
+  expect(warnings[0]).toContain('correct the program')
+  await restart(Object.assign(program(2, 2), { snapshots: { acceptChangedReplay: true } }))
+  expect(await client.propose(['add'] as never)).toEqual({ value: 20 })
+})
+
 test('a state that was large for a while is checked again', async () => {
   const program = (factor: number) => () => {
     const commands = {
@@ -301,7 +304,7 @@ test('two large records fit into the file committed, and a later format is ignor
   const states = new Map(
     Array.from({ length: recordedStatesMax }, (_, at) => [digest - at, digest]),
   )
-  const record = { index: big, term: big, results: digest, states, isAgreed: true }
+  const record = { index: big, term: big, results: digest, states, isAgreed: true, runtime: digest }
   const bytes = encodeRecords([record, record])
   expect(bytes.length).toBeLessThanOrEqual(412)
   expect(decodeRecords(bytes)).toEqual([record, record])
