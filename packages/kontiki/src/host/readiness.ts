@@ -12,22 +12,41 @@ interface ReadyHost {
   readonly client: ClientCore
   readonly discovery: Discovery | null
   readonly member: ClusterMember
+  readonly state: 'new' | 'running' | 'closing' | 'closed'
+  readonly failure: Error | null
 }
 
 /** The longest delay of a timer in Node. */
 const timerMaxMs = 2 ** 31 - 1
 
+const replayPollMs = 20
+
 /**
- * Calls `done` once and later: when the cluster has executed a command and, with discovery, would
- * survive the loss of any member. After `cancel`, `done` gets an error with the code `ABORTED`.
+ * Calls `done` once and later: when the cluster has executed a command, this server has checked its
+ * replay and, with discovery, the cluster would survive the loss of any member. After `cancel`,
+ * `done` gets an error with the code `ABORTED`.
  */
 export function whenReady(
-  { client, discovery, member }: ReadyHost,
+  host: ReadyHost,
   { clock, dialer, defer }: HostParts,
   timeoutMs: Milliseconds,
   done: ReadyCallback,
 ): Cancel {
+  const { client, discovery, member } = host
   const deadline = clock.now() + timeoutMs
+  let isCancelled = false
+  const afterReplayCheck = (then: () => void): void => {
+    const problem = 'the server has not checked the replay of its log yet'
+    const fail = (code: 'SERVER_FAILED' | 'CLOSED' | 'TIMEOUT' | 'ABORTED', text: string): void =>
+      done({ error: new KontikiError(code, 'notApplied', text) })
+    if (host.failure !== null)
+      fail('SERVER_FAILED', `the server has failed: ${host.failure.message}`)
+    else if (isCancelled) fail('ABORTED', problem)
+    else if (member.replica?.replay?.isPending !== true) then()
+    else if (host.state !== 'running') fail('CLOSED', problem)
+    else if (clock.now() >= deadline) fail('TIMEOUT', problem)
+    else dialer.later(replayPollMs, () => afterReplayCheck(then))
+  }
   const untilSafe = (discovery: Discovery, index: LogIndex): Cancel => {
     let isOver = false
     const stops: (() => void)[] = []
@@ -51,10 +70,18 @@ export function whenReady(
     const { clientId } = session
     const left = { timeoutMs: Math.max(1, deadline - clock.now()) }
     step = client.call('closeSession', { clientId }, left, (closed) => {
-      if (closed.error !== null || discovery === null) return done(closed)
-      // The session's id is the index of a fresh entry, so members that store it are running now.
-      step = untilSafe(discovery, clientId)
+      if (closed.error !== null) return done(closed)
+      afterReplayCheck(() => {
+        if (discovery === null) return done(closed)
+        // The session's id is the index of a fresh entry, so members that store it are running now.
+        step = untilSafe(discovery, clientId)
+      })
     })
   })
-  return { cancel: () => step.cancel() }
+  return {
+    cancel() {
+      isCancelled = true
+      step.cancel()
+    },
+  }
 }

@@ -78,7 +78,10 @@ export interface KontikiReplica<
   propose(command: Command, settings?: ProposeSettings): Promise<Result>
   /** Reads from the state machine. Linearizable by default. */
   query(query: Query, settings?: QuerySettings): Promise<Answer>
-  /** Resolves when the cluster executes commands. Waits without limit by default. */
+  /**
+   * Resolves when the cluster executes commands, and this member has checked its replay. Waits
+   * without limit by default.
+   */
   ready(settings?: OperationSettings): Promise<void>
   /**
    * Adds a member that was opened with `join: true`. It is a learner until it has caught up, and

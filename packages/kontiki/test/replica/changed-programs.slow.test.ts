@@ -3,7 +3,7 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { defineDatabase } from '@kontiki/sqlite'
-import { expect, onTestFinished, test } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
 import { crc32 } from '../../src/base/crc32.ts'
@@ -13,7 +13,7 @@ import { decodeRecords } from '../../src/replica/replay-records.ts'
 import { memoryNetwork, memoryStorage, openReplica } from '../../src/replica.ts'
 import { readReplayRecords } from '../../src/storage/index.ts'
 
-type State = { total: number; note?: number }
+type State = { total: number; note?: unknown }
 type Rule = (state: State, amount: number) => unknown
 
 const plain = (state: State, amount: number) => {
@@ -24,12 +24,54 @@ const returnsTime: Rule = (state, amount) => [plain(state, amount), performance.
 const storesTime: Rule = (state, amount) =>
   plain(Object.assign(state, { note: performance.now() }), amount)
 
+const storing =
+  (note: () => unknown): Rule =>
+  (state, amount) =>
+    plain(Object.assign(state, { note: note() }), amount)
+const storesDay = storing(() => new Date().toDateString())
+const storesVersion = storing(() => process.versions.v8)
+const storesCycle = (isSorted: boolean) =>
+  storing(() => {
+    const team = { members: [] as object[] }
+    const user = { name: 'Ada', team }
+    team.members.push(user)
+    return isSorted ? { team, user } : { user, team }
+  })
+
+/** What changes at the restart, besides the program. */
+const surroundings: Record<string, () => void> = {
+  'a state with the day'() {
+    vi.useFakeTimers({
+      toFake: ['Date'],
+      now: Date.now() + 2 * 86_400_000,
+      shouldAdvanceTime: true,
+    })
+    onTestFinished(() => void vi.useRealTimers())
+  },
+  'a state that depends on the runtime'() {
+    const { v8 } = process.versions
+    Object.defineProperty(process.versions, 'v8', { value: '99.1' })
+    onTestFinished(() => void Object.defineProperty(process.versions, 'v8', { value: v8 }))
+  },
+}
+
 /** The rule before the restart, and after it. */
 const programs = {
   'a changed rule': [plain, (state, amount) => plain(state, 2 * amount)],
   'a lazy snapshot': [plain, plain],
   'results with the time': [returnsTime, returnsTime],
   'a state with the time': [storesTime, storesTime],
+  'a state with the day': [storesDay, storesDay],
+  'a state that depends on the runtime': [storesVersion, storesVersion],
+  'a changed rule with a fixed date': [
+    storing(() => +new Date(0)),
+    (state, amount) => plain(state, +new Date(2) * amount),
+  ],
+  'a new order of keys beside a cycle': [storesCycle(false), storesCycle(true)],
+  'a changed rule beside a cycle': [
+    storesCycle(false),
+    (state, amount) => storesCycle(false)(state, 2 * amount),
+  ],
   'a result with a new field': [plain, (state, amount) => ({ ...plain(state, amount), amount })],
 } satisfies Record<string, [Rule, Rule]>
 
@@ -39,6 +81,9 @@ const table = [
   ['a lazy snapshot', 'serves', 'serves'],
   ['results with the time', 'serves', 'serves'],
   ['a state with the time', 'warns', 'warns'],
+  ['a state with the day', 'warns', 'warns'],
+  ['a state that depends on the runtime', 'warns', 'warns'],
+  ['a changed rule with a fixed date', 'warns', 'stops'],
   ['a result with a new field', 'serves', 'serves'],
 ] as const
 
@@ -54,6 +99,8 @@ interface Member {
   readonly server: Pick<KontikiServer, 'on' | 'status'>
   add(amount: number): Promise<unknown>
   total(): Promise<number>
+  ready(): Promise<void>
+  health?(): { readonly ok: boolean }
   close(): Promise<void>
 }
 
@@ -84,7 +131,14 @@ async function clusterIn(place: string, size: number, isLazy: boolean) {
       const store = await openStore({ ...onDisk, machines: { points, ...(db as object) } })
       const { commands, queries } = store.machines.points
       const total = () => queries.total(undefined, stale)
-      return { server: store.server, add: commands.add, total, close: () => store.close() }
+      const probes = { ready: () => store.ready(), health: () => store.health() }
+      return {
+        ...probes,
+        server: store.server,
+        add: commands.add,
+        total,
+        close: () => store.close(),
+      }
     }
     const state: State = { total: 0 }
     const stateMachine = {
@@ -102,7 +156,14 @@ async function clusterIn(place: string, size: number, isLazy: boolean) {
       ? openServer({ ...onDisk, stateMachine })
       : openReplica({ ...common, ...own, stateMachine }))
     const total = () => server.query(null, stale)
-    return { server, add: (amount) => server.propose(amount), total, close: () => server.close() }
+    const ready = () => server.ready()
+    return {
+      server,
+      ready,
+      add: (amount) => server.propose(amount),
+      total,
+      close: () => server.close(),
+    }
   }
   const start = async (rule: Rule) => {
     const reactions = ids.map(() => 'serves')
@@ -133,7 +194,7 @@ async function clusterIn(place: string, size: number, isLazy: boolean) {
     const bytes = state ? decodeState(state).replayRecords : readReplayRecords(disk as never, crc32)
     return decodeRecords(bytes ?? Uint8Array.of()).some((one) => one.isAgreed && one.index > index)
   }
-  return { ids, start, isAgreed }
+  return { ids, open, start, isAgreed }
 }
 
 const cells = ['openReplica', 'openServer', 'machines'].flatMap((place) => {
@@ -142,42 +203,87 @@ const cells = ['openReplica', 'openServer', 'machines'].flatMap((place) => {
   })
 })
 
-test.each([...cells, ['machines with a database', 3, 'a changed rule', 'stops'] as const])(
-  '%s, %i members, %s: %s',
-  async (place, size, program, expected) => {
-    if (place.endsWith('database')) await provideDriver()
-    const isLazy = program === 'a lazy snapshot'
-    const { ids, start, isAgreed } = await clusterIn(place, size, isLazy)
-    const [before, after] = programs[program]
-    const old = await start(before)
-    await old.first.add(1)
-    const firstIndex = Math.max(...old.members.map(({ server }) => server.status().commitIndex))
-    const lacksSnapshot = ({ server }: Member) => isLazy && server.status().snapshotIndex === 0
-    let total = 1
-    for (; total < 4 || old.members.some(lacksSnapshot); total++) await old.first.add(1)
-    await waitFor('all have applied', async () =>
-      (await old.totals()).every((one) => one === total),
-    )
-    // A close waits only briefly for the agreement, and the host may be busy.
-    if (expected === 'stops')
-      for (const id of ids) await waitFor(id, () => isAgreed(id, firstIndex))
-    await old.close()
+test.each([
+  ...cells,
+  ['machines with a database', 3, 'a changed rule', 'stops'] as const,
+  ['machines', 3, 'a new order of keys beside a cycle', 'serves'] as const,
+  ['machines', 3, 'a changed rule beside a cycle', 'stops'] as const,
+])('%s, %i members, %s: %s', async (place, size, program, expected) => {
+  if (place.endsWith('database')) await provideDriver()
+  const isLazy = program === 'a lazy snapshot'
+  const { ids, start, isAgreed } = await clusterIn(place, size, isLazy)
+  const [before, after] = programs[program]
+  const old = await start(before)
+  await old.first.add(1)
+  const firstIndex = Math.max(...old.members.map(({ server }) => server.status().commitIndex))
+  const lacksSnapshot = ({ server }: Member) => isLazy && server.status().snapshotIndex === 0
+  let total = 1
+  for (; total < 4 || old.members.some(lacksSnapshot); total++) await old.first.add(1)
+  await waitFor('all have applied', async () => (await old.totals()).every((one) => one === total))
+  // A close waits only briefly for the agreement, and the host may be busy.
+  if (expected === 'stops' || (size > 1 && program in surroundings))
+    for (const id of ids) await waitFor(id, () => isAgreed(id, firstIndex))
+  await old.close()
 
-    const changed = await start(after)
-    if (expected !== 'stops') {
-      const factor = program === 'a changed rule' ? 2 : 1
-      expect(await changed.totals()).toEqual(ids.map(() => factor * total))
-      expect(changed.reactions).toEqual(ids.map(() => expected))
-      return
-    }
-    const reads = Promise.allSettled(changed.members.map((one) => one.total()))
-    // Without a majority, the last member may never replay its log.
-    await waitFor('the stop', () => changed.reactions.filter((one) => one === 'stops').length >= 2)
+  surroundings[program]?.()
+  const changed = await start(after)
+  if (expected !== 'stops') {
+    const factor = program.startsWith('a changed rule') ? 2 : 1
+    expect(await changed.totals()).toEqual(ids.map(() => factor * total))
+    expect(changed.reactions).toEqual(ids.map(() => expected))
+    return
+  }
+  const reads = Promise.allSettled(changed.members.map((one) => one.total()))
+  // Without a majority, the last member may never replay its log.
+  await waitFor('the stop', () => changed.reactions.filter((one) => one === 'stops').length >= 2)
+  await changed.close()
+  expect((await reads).map(({ status }) => status)).toEqual(ids.map(() => 'rejected'))
+  const previous = await start(before)
+  expect(await previous.totals()).toEqual(ids.map(() => total))
+  expect(previous.reactions).toEqual(ids.map(() => 'serves'))
+})
+
+test.each(['openReplica', 'openServer', 'machines'])(
+  '%s is not ready before the check',
+  async (place) => {
+    const { open, start, isAgreed } = await clusterIn(place, 3, false)
+    const { first } = await start(plain)
+    const count = 1000
+    await Promise.all(Array.from({ length: count }, () => first.add(1)))
+    await waitFor('all commands', async () => (await first.total()) === count)
+    const { lastApplied } = first.server.status()
+    await first.add(1)
+    await waitFor('the agreement', () => isAgreed('a', lastApplied))
+    await first.close()
+
+    let replayed = 0
+    const slowly =
+      (fee: number): Rule =>
+      (state, amount) => {
+        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2)
+        replayed += 1
+        return plain(state, amount - fee)
+      }
+    const changed = await open('a', slowly(1))
+    onTestFinished(changed.close)
+    changed.server.on('error', () => {})
+    let wasHealthy = false
+    const probe = setInterval(() => {
+      wasHealthy ||= changed.health?.().ok === true
+    })
+    await expect(changed.ready().finally(() => clearInterval(probe))).rejects.toMatchObject({
+      code: 'SERVER_FAILED',
+      message: expect.stringContaining('give another state'),
+    })
+    expect(wasHealthy).toBe(false)
     await changed.close()
-    expect((await reads).map(({ status }) => status)).toEqual(ids.map(() => 'rejected'))
-    const previous = await start(before)
-    expect(await previous.totals()).toEqual(ids.map(() => total))
-    expect(previous.reactions).toEqual(ids.map(() => 'serves'))
+
+    replayed = 0
+    const previous = await open('a', slowly(0))
+    onTestFinished(previous.close)
+    await previous.ready()
+    expect(replayed).toBe(count + 1)
+    expect(previous.health?.().ok).not.toBe(false)
   },
 )
 
