@@ -1,0 +1,112 @@
+/** The replay check in rolling deploys of real processes. */
+import { spawnSync } from 'node:child_process'
+import { delimiter, join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { expect, test } from 'vitest'
+import { waitFor } from '../harness/waiting.ts'
+import { installRelease } from '../releases/libraries.ts'
+import { root } from '../tidy/tree.ts'
+import { startBank } from './bank-processes.ts'
+
+/** Repeats an action. The returned function ends that, and rejects if the action has failed. */
+function repeat(action: () => Promise<void>): () => Promise<void> {
+  let isOver = false
+  const loop = (async () => {
+    for (; !isOver; await sleep(20)) await action()
+  })()
+  loop.catch(() => {})
+  return () => {
+    isOver = true
+    return loop
+  }
+}
+
+test.each([
+  ['the main thread', {}],
+  ['a worker thread', { THREAD: '1' }],
+])('a bad deploy ends at its first instance, with the member in %s', async (_, env) => {
+  const bank = await startBank({ env })
+  const stopWrites = repeat(bank.deposit)
+  const superviseOneStart = async (): Promise<void> => {
+    const program = await bank.restart('a', { fee: 1 })
+    await program.shows(/^(stopped|ready)/m)
+    expect(program.stdout).not.toMatch(/^(ready|healthy)/m)
+    const stdout = expect.stringContaining('stopped REPLAY_CHANGED')
+    expect(await program.end()).toMatchObject({ status: 1, stdout })
+  }
+  for (let start = 0; start < 3; start++) await superviseOneStart()
+
+  // While the supervisor backs off, the others drop the entries that the member lacks.
+  const { lastLogIndex } = await bank.statusOf('b')
+  await waitFor('the trimmed logs', async () => {
+    await bank.client.put('padding', 'x'.repeat(900_000))
+    for (const id of 'bc') await bank.takeSnapshot(id)
+    const statuses = await Promise.all([...'bc'].map(bank.statusOf))
+    return statuses.every(({ firstLogIndex }) => firstLogIndex > lastLogIndex + 10)
+  })
+  for (let start = 0; start < 3; start++) await superviseOneStart()
+  await stopWrites()
+  await bank.expectTotals('bc')
+
+  const rolledBack = await bank.restart('a')
+  await bank.deposit()
+  await bank.expectTotals()
+  expect(rolledBack.stdout).not.toMatch(/REPLAY_CHANGED|DIVERGED/)
+  expect((await bank.statusOf('a')).snapshotIndex).toBeGreaterThan(lastLogIndex)
+})
+
+test.each([
+  ['without', {}],
+  ['with', { CYCLE: '1' }],
+])('an upgrade from 0.5.0 and its rollback raise no alarm %s a cycle', async (_, env) => {
+  const release = installRelease('0.5.0')
+  const bank = await startBank({ release, env })
+  const programs = []
+  for (const deploy of [{}, { release }]) {
+    for (const id of 'abc') {
+      programs.push(await bank.restart(id, deploy))
+      await bank.deposit()
+      await bank.expectTotals()
+    }
+    await bank.agree()
+  }
+  for (const { stdout } of programs) expect(stdout).not.toMatch(/REPLAY_CHANGED|DIVERGED/)
+})
+
+test('0.5.0 and this release agree with each other, and read the records of the other', async () => {
+  const release = installRelease('0.5.0')
+  const bank = await startBank({ release })
+  await (await bank.restart('a')).shows(/^ready/m)
+  await bank.agree()
+  await (await bank.restart('a', { release, fee: 1 })).shows(/stopped REPLAY_CHANGED/)
+  await (await bank.restart('b', { fee: 1 })).shows(/warning REPLAY_CHANGED .*may have changed/)
+})
+
+function findNode(major: number): string {
+  const folders = [
+    ...`${process.env.PATH}`.split(delimiter),
+    join(root, 'node_modules/.cache/node24/bin'),
+  ]
+  const paths = folders.map((folder) => join(folder, 'node'))
+  return paths.find((path) => `${spawnSync(path, ['-v']).stdout}`.startsWith(`v${major}.`)) ?? ''
+}
+
+const node20 = findNode(20)
+const node24 = findNode(24)
+
+test.skipIf(!node20 || !node24).each(['this release', '0.5.0'])(
+  'a rolling change from Node 20 with %s to Node 24 only warns',
+  async (version) => {
+    const earlier = version === '0.5.0' && { release: installRelease(version) }
+    const bank = await startBank({ node: node20, ...earlier })
+    const stopWrites = repeat(bank.deposit)
+    for (const id of 'abc') {
+      const program = await bank.restart(id, { node: node24 })
+      await program.shows(/^ready/m)
+      expect(program.stdout).toMatch(/warning REPLAY_CHANGED .*the version of Node\.js/)
+    }
+    await stopWrites()
+    await bank.deposit()
+    await bank.expectTotals()
+  },
+)
