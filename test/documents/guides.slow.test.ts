@@ -55,28 +55,22 @@ test("the tutorial's service ends cleanly on SIGTERM while it waits for its clus
 test('the deploy, the backup and the recovery of docs/guide/raft.md keep the counter', async () => {
   const blocks = blocksOf(readText('docs/guide/raft.md')).map(({ code }) => code)
   const step = (text: string) => blocks.find((code) => code.includes(text)) ?? expect.fail(text)
+  // Between the printed steps, the test only sends commands, and deploys a changed rule.
   const program = `
-    ${step('class Counter').replace(/^const \[a, b, c\].*/ms, '')}
-    import { recoverReplica } from 'kontiki/replica'
-    const storages = {}
-    const openStorage = (name) => (storages[name] ??= memoryStorage())
-    const start = () => Promise.all(voters.map((id) => openReplica({
-      id, voters, stateMachine: new Counter(), storage: openStorage(id), timeoutMs: 60_000,
-      transport: network.transport(id), snapshots: { acceptChangedReplay: false },
-    })))
-    const members = await start()
-    await members[1].propose(5)
-    ${step('members.map')}
+    ${step('class Counter')}
+    ${step('const openStorage')}
+    await members[1].propose(5, { timeoutMs: 60_000 })
+    ${step('member.takeSnapshot()))')}
     Counter.prototype.apply = function (amount) { return (this.value += 100 * amount) }
-    const [member, ...others] = await start()
-    await others[0].propose(1)
+    members = await Promise.all(voters.map((id) => open(id, { voters })))
+    await members[1].propose(1, { timeoutMs: 60_000 })
     ${step("to: await openStorage('backup')")}
-    await Promise.all(others.map((one) => one.close()))
     ${step("id: 'd'")}
     console.log(await d.propose(2, { timeoutMs: 60_000 }), d.status().voters.join())
-    process.exit()`
+    await Promise.all(members.map((member) => member.close()))`
   const cwd = linkedProject()
   writeFileSync(join(cwd, 'main.mjs'), program)
   const ended = await new Program([process.execPath, 'main.mjs'], { cwd }).end(170_000)
-  expect(ended).toMatchObject({ status: 0, stdout: '305 d,e,f\n' })
+  expect(ended).toMatchObject({ status: 0, stdout: '5\n305 d,e,f\n' })
+  expect(ended.stderr).not.toContain('REPLAY_CHANGED')
 })
