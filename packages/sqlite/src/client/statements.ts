@@ -19,6 +19,7 @@ import {
   type Table,
   unpacked,
 } from '../engine/values.ts'
+import { withBareNames } from './parameter-names.ts'
 
 /** A statement of a batch. */
 export interface BatchStatement {
@@ -54,12 +55,16 @@ export abstract class Statements {
     params?: Params,
     settings?: QuerySettings,
   ): Promise<RunResult<Shape>> {
-    return this.present(await this.execute(sql, params, settings, false), resultOf<Shape>)
+    return this.present(
+      await this.execute(sql, withBareNames(sql, params), settings, false),
+      resultOf<Shape>,
+    )
   }
 
   /** Returns all rows of a statement. */
   async all<Shape = Row>(sql: string, params?: Params, settings?: QuerySettings): Promise<Shape[]> {
-    return resultOf<Shape>(await this.execute(sql, params, settings, false)).rows
+    return resultOf<Shape>(await this.execute(sql, withBareNames(sql, params), settings, false))
+      .rows
   }
 
   /** Returns the first row of a statement; undefined if it has none. */
@@ -68,14 +73,17 @@ export abstract class Statements {
     params?: Params,
     settings?: QuerySettings,
   ): Promise<Shape | undefined> {
-    const table = this.execute(sql, params, settings, true)
+    const table = this.execute(sql, withBareNames(sql, params), settings, true)
     const [columns, [row]] = table instanceof Promise ? await table : table
     return row && (objectOf(columns, row) as Shape)
   }
 
   /** Like `run`, with each row as an array. So columns can have equal names. */
   async table(sql: string, params?: Params, settings?: QuerySettings): Promise<Table> {
-    return this.present(await this.execute(sql, params, settings, false), unpacked)
+    return this.present(
+      await this.execute(sql, withBareNames(sql, params), settings, false),
+      unpacked,
+    )
   }
 
   /** Runs several statements, of which all take effect or none. */
@@ -129,7 +137,7 @@ export abstract class Statements {
       // Reject misspelt `params` and `expectRows`. Allow other fields, which query builders add.
       const isMisspelt = Object.keys(others).some((name) => /^(expect|param)/.test(name))
       if (typeof sql !== 'string' || !isCount || isMisspelt) throw badBatchError()
-      return [sql, params, expectRows]
+      return [sql, withBareNames(sql, params), expectRows]
     })
     return this.executeBatch(steps, knownOptions('batch', given, operationOptions))
   }
