@@ -8,7 +8,8 @@ import { defineLimit } from 'kontiki/internal/base/limits.js'
 import { isBytes } from 'kontiki/internal/base/realms.js'
 import type { Connection } from './connection.ts'
 import { quotedName } from './driver.ts'
-import { encode, malformed, type SqlValue } from './values.ts'
+import { readMetadata, writeMetadata } from './notes.ts'
+import { decode, encode, malformed, type SqlValue } from './values.ts'
 
 /** Where a checksum range starts: at the first table from this name on, after this row key. */
 export type Position = readonly [table: string, ...key: SqlValue[]]
@@ -61,6 +62,20 @@ export function checksumRange(connection: Connection, from: Position): Checksum 
     }
   }
   return [hash.digest('hex'), [`${name}\x01`]]
+}
+
+/** Checksums a range of the periodic comparison, and stores where the next one begins. */
+export function checksumPeriodicRange(connection: Connection, from: Position): Checksum {
+  const [sum, next] = checksumRange(connection, from)
+  const text = next === null ? '' : Buffer.from(encode(next)).toString('base64')
+  writeMetadata(connection, 'comparedUntil', text)
+  return [sum, next]
+}
+
+/** Returns where the periodic comparison continues, also after a restart or with a new leader. */
+export function nextPeriodicPosition(connection: Connection): Position {
+  const text = readMetadata(connection, 'comparedUntil')
+  return text === '' ? [''] : (decode(Buffer.from(text, 'base64')) as Position)
 }
 
 function keysOf(connection: Connection, table: string, isWithoutRowid: boolean): KeyColumn[] {

@@ -6,7 +6,7 @@
 import { randomUUID } from 'node:crypto'
 import { comparedSeedBytes, LocalFailure } from 'kontiki/internal/state-machine'
 import { withPortableMessage } from './builds.ts'
-import { checksumRange } from './checksum.ts'
+import { checksumPeriodicRange, checksumRange } from './checksum.ts'
 import { type Command, decodeCommand, hashOfMigration, type Step } from './commands.ts'
 import { Connection } from './connection.ts'
 import { type DriverName, quotedName } from './driver.ts'
@@ -392,6 +392,7 @@ export class Engine {
         return this.#migrate(entry, command[1], command[2])
       case 'checksum':
         this.#deferIfRole('server')
+        if (command[2] === '') return checksumPeriodicRange(connection, command[1])
         return checksumRange(connection, command[1])
       case 'report':
         return this.#storeReport(command[1], command[2], command[3], command[4])

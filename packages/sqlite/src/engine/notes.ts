@@ -16,6 +16,8 @@ const metadataIds = {
   differences: 12,
   /** Present while all rows of the user's tables were written by migrations. */
   onlySeeded: 13,
+  /** Where the periodic comparison continues. No result depends on it. */
+  comparedUntil: 14,
 }
 
 interface Connection {

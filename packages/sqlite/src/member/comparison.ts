@@ -7,7 +7,7 @@ import { createHash } from 'node:crypto'
 import { type DiskCalls, type DiskMember, KontikiError, type OperationSettings } from 'kontiki'
 import { type CallClock, sleep } from 'kontiki/internal/library'
 import { compareRange, propose, runChecksums } from '../client/database.ts'
-import { type Checksum, noTable, type Position } from '../engine/checksum.ts'
+import { type Checksum, noTable } from '../engine/checksum.ts'
 import { SqlError } from '../engine/errors.ts'
 import { revision2 } from '../engine/features.ts'
 import { buildReportId } from '../engine/notes.ts'
@@ -82,16 +82,27 @@ export function startComparisons(
       () => {},
     )
   }
-  let position: Position = ['']
+  keepComparing(calls, server, file)
+  return keepAnnouncingBuild(calls, server, file)
+}
+
+/** While this member leads, it makes the servers compare one range of rows after the other. */
+function keepComparing(calls: DiskCalls, server: DiskMember['server'], file: DatabaseFile): void {
+  let startsOver = false
   const stop = repeat(file.runtime, compareEveryMs, async () => {
     // After a repair, the new file has its own timers.
     if (file.isClosed) return stop()
     // Pause during a migration, whose trial run a checksum entry would restart.
     if (server.status().role !== 'leader' || file.requests.hasExclusiveLock) return
-    position = (await compareRange(calls, position, '').catch(() => position)) ?? ['']
+    try {
+      await compareRange(calls, startsOver ? [''] : file.comparisonPosition(), '')
+      startsOver = false
+    } catch (error) {
+      // A range that cannot be read or sent must not end the comparison for good.
+      startsOver = error instanceof SqlError || (error as KontikiError).code === 'TOO_LARGE'
+    }
   })
   server.on('closed', stop)
-  return keepAnnouncingBuild(calls, server, file)
 }
 
 /** Keeps this member's SQLite build recorded in the database. The leader drops former members. */

@@ -23,7 +23,7 @@ import {
 } from 'kontiki/internal/disk'
 import { onAbort, warnOnce } from 'kontiki/internal/library'
 import { describeBuild } from '../engine/builds.ts'
-import type { Position } from '../engine/checksum.ts'
+import { nextPeriodicPosition, type Position } from '../engine/checksum.ts'
 import { decodeClientQuery, decodeCommand, decodeQuery, type Query } from '../engine/commands.ts'
 import type { DatabaseDefinition } from '../engine/definition.ts'
 import { Engine, internalTablesSql, reportsMax } from '../engine/engine.ts'
@@ -168,6 +168,11 @@ export class DatabaseFile implements DiskState {
     this.#checkOpen()
     const sql = 'SELECT member, sum FROM _kontiki_reports WHERE run = ?'
     return new Map(this.#current.engine.connection.own(sql).all(run) as [string, string][])
+  }
+
+  /** Returns where the periodic comparison continues. */
+  comparisonPosition(): Position {
+    return nextPeriodicPosition(this.#current.engine.connection)
   }
 
   /** The hashes of the migrations that this copy has run. */
