@@ -109,6 +109,8 @@ test("Knex's hook afterCreate runs the calls of both SQLite drivers", async () =
   const tuning = 'PRAGMA journal_mode = WAL; PRAGMA busy_timeout = 5000; PRAGMA foreign_keys = 0'
   expect(await keysAfter((own, done) => own.exec(tuning, done))).toBe(0)
   expect(await withoutCallback((own) => own.pragma('foreign_keys = OFF'))).toBe(0)
+  const layout = 'PRAGMA auto_vacuum = INCREMENTAL; PRAGMA page_size = 8192'
+  expect(await keysAfter((own, done) => own.exec(layout, done))).toBe(1)
   await withoutCallback((own) => own.prepare('UPDATE prices SET amount = ?').run(6))
   expect(await db.all('SELECT * FROM prices')).toEqual([{ amount: 6 }])
   await expect(withoutCallback((own) => own.pragma('query_only = 1'))).rejects.toThrow('query_only')

@@ -10,6 +10,8 @@ const tuningPragmas = new RegExp(
   `^pragma\\s+(main\\.)?(${[
     'busy_timeout|cache_size|journal_mode|journal_size_limit|mmap_size|optimize',
     'synchronous|temp_store|wal_autocheckpoint',
+    'analysis_limit|auto_vacuum|cache_spill|(checkpoint_)?fullfsync|incremental_vacuum',
+    'locking_mode|page_size|soft_heap_limit|threads|wal_checkpoint',
   ].join('|')})\\b`,
   'i',
 )
