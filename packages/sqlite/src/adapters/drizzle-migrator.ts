@@ -1,5 +1,6 @@
 /** The migrator for the folders that `drizzle-kit generate` writes. */
-import type { MigrationConfig, readMigrationFiles } from 'drizzle-orm/migrator'
+import type { MigrationConfig, MigrationMeta, readMigrationFiles } from 'drizzle-orm/migrator'
+import { warnOnce } from 'kontiki/internal/library'
 import type { Database } from '../client/database.ts'
 import { isLostCascade } from '../client/foreign-keys.ts'
 import { quotedName } from '../engine/driver.ts'
@@ -30,6 +31,7 @@ export async function migrateDrizzle(
   }
   const columns = 'id SERIAL PRIMARY KEY, hash text NOT NULL, created_at numeric'
   await db.run(`CREATE TABLE IF NOT EXISTS ${table} (${columns})`, [], migratorTimeout)
+  await warnOfSkipped(db, table, migrations)
   if ((await pending(db)).length === 0) return
   const runNext = (count: number): Promise<void> =>
     db.transaction(async (tx) => {
@@ -49,6 +51,25 @@ export async function migrateDrizzle(
     const times = (await pending(db)).map((one) => one.folderMillis)
     if (times.some((time, i) => time <= (times[i - 1] ?? -1))) throw error
     for (const _ of times) await runNext(1)
+  }
+}
+
+/** Warns of each migration that has not run, and is older than one that has, as after a merge. */
+async function warnOfSkipped(
+  db: Database,
+  table: string,
+  migrations: readonly MigrationMeta[],
+): Promise<void> {
+  const rows = await db.all(`SELECT hash, created_at FROM ${table}`, [], migratorTimeout)
+  const hashes = new Set(rows.map((row) => row.hash))
+  const times = new Set(rows.map((row) => Number(row.created_at)))
+  const latest = Math.max(...times)
+  for (const { hash, folderMillis } of migrations) {
+    if (folderMillis > latest || times.has(folderMillis) || hashes.has(hash)) continue
+    const migration = `the Drizzle migration with "when": ${folderMillis} in meta/_journal.json`
+    const remedy = `to run it, generate it again, or raise that value above ${latest}`
+    const text = `${migration} is skipped, because a newer one has run; ${remedy}`
+    warnOnce('KONTIKI_SKIPPED_MIGRATION', text)
   }
 }
 

@@ -152,7 +152,8 @@ function throwForPrisma(error: unknown): never {
   // Set the code here, because Prisma derives none for the error of a commit.
   const code = commitErrorCodes[error.code]
   const known = { ...(code && { code }), outcome: error.outcome }
-  throw Object.assign(new Error(error.message, { cause }), { name: 'DriverAdapterError' }, known)
+  // Assign `cause`, so that it is enumerable and appears in JSON, as with Prisma's own adapters.
+  throw Object.assign(new Error(error.message), { name: 'DriverAdapterError', cause }, known)
 }
 
 function classifyError({ code, message }: SqlError): object {
