@@ -96,6 +96,42 @@ test('a small dump adds its tables to a database with rows, or changes nothing',
   ])
 })
 
+const books = 'CREATE TABLE books (writer REFERENCES writers)'
+const writers = 'CREATE TABLE writers (id INTEGER PRIMARY KEY)'
+const plainDump = (body: string): string => `BEGIN TRANSACTION;\n${body}\nCOMMIT;\n`
+
+test.each([
+  [
+    "Python's iterdump",
+    `${books}; INSERT INTO "books" VALUES(7); ANALYZE "sqlite_master";
+    ${writers}; INSERT INTO "writers" VALUES(7);`,
+  ],
+  [
+    'a tool that drops tables and names columns',
+    `DROP TABLE IF EXISTS "books"; ${books}; DROP TABLE IF EXISTS "writers"; ${writers};
+    INSERT INTO "books" ("writer") VALUES (7); INSERT INTO "writers" ("id") VALUES (7),\n (8);`,
+  ],
+])('a dump without a pragma loads, from %s', async (_, body) => {
+  const { shell, rows } = await start(['CREATE TABLE other AS SELECT 1'])
+  expect(await shell(plainDump(body))).toMatchObject({ status: 0, stderr: '' })
+  expect(await rows('SELECT * FROM other, books JOIN writers ON id = writer')).toEqual([[1, 7, 7]])
+})
+
+test("a full-text index loads from Python's dump, which has its rows twice", async () => {
+  const { shell, rows } = await start()
+  const body = search.replace('CREATE TABLE', `INSERT INTO "f" VALUES('hi');\nCREATE TABLE`)
+  expect(await shell(plainDump(body))).toMatchObject({ status: 0, stderr: '' })
+  expect(await rows("SELECT x FROM f('hi')")).toEqual([['hi']])
+})
+
+test('a script that only resembles a dump runs as written, and replaces nothing', async () => {
+  const { shell, rows } = await start([`${writers}; INSERT INTO writers VALUES (1)`])
+  expect(await shell(plainDump(`${books}; ${writers};`))).toMatchObject(failure(/already exists/))
+  const { stdout } = await shell(plainDump(`${books}; INSERT INTO writers VALUES(2);`))
+  expect(stdout).toContain('changed rows: 1')
+  expect(await rows('SELECT * FROM writers')).toEqual([[1], [2]])
+})
+
 test('a large dump with a full-text index fills the tables of the migrations', async () => {
   const { db, shell, rows } = await start(['CREATE TABLE posts (author REFERENCES users, text)'])
   const posts = `INSERT INTO posts VALUES(1,'${'x'.repeat(100)}');\n`.repeat(20_000)

@@ -1,15 +1,23 @@
 /**
- * Loads the text that sqlite3's `.dump` writes, completely or not at all. A small dump of new
- * tables is one batch. Any other dump may not fit into an entry, or writes to `sqlite_schema`, so
- * it is rebuilt in a temporary file, and that file is imported.
+ * Loads a dump, such as that of sqlite3's `.dump` or Python's `iterdump`, completely or not at all.
+ * A small dump of new tables is one batch. Any other dump may not fit into an entry, or writes to
+ * `sqlite_schema`, so it is rebuilt in a temporary file, and that file is imported.
  */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { type Driver, openDriver } from '../engine/driver.ts'
 import { codeOf, refusal, SqlError } from '../engine/errors.ts'
-import { tokensOf } from '../engine/sql-text.ts'
+import { writeBytesMax } from '../engine/pieces.ts'
 import type { Database } from './database.ts'
+import {
+  isSqlite3Statement,
+  isStatistics,
+  isTableDefinition,
+  needsLoader,
+  objectOf,
+  selfContainedCheck,
+} from './dump-statements.ts'
 
 /** A statement without its semicolon, or a command of the shell such as `.tables`. */
 export interface ScriptStatement {
@@ -18,16 +26,38 @@ export interface ScriptStatement {
   readonly line: number
 }
 
-/** The size limit for loading a dump as one batch: half of the default limit of a command. */
-const batchBytesMax = 512 * 1024
+interface DumpFormat {
+  readonly header: readonly string[]
+  /** The size limit for loading the dump as one batch. */
+  readonly batchBytesMax: number
+  /** Whether the header shows that the script is a dump, which may then replace empty tables. */
+  readonly isCertain: boolean
+  /** Returns a check for the successive statements after the header. */
+  newCheck(): (sql: string) => boolean
+}
 
-const dumpHeader = ['PRAGMA foreign_keys=OFF', 'BEGIN TRANSACTION']
-const statisticsPattern = /^(ANALYZE "?sqlite_\w+"?$|INSERT INTO "?sqlite_stat\d)/
-const otherDumpStatements = [
-  /^CREATE (UNIQUE INDEX|INDEX|VIEW|TRIGGER|VIRTUAL TABLE)\s/,
-  /^INSERT INTO (?:(?:"[^"]*")+|[^\s"(]+)(?:\([^)]*\))? ?VALUES\(/,
-  /^(DELETE FROM "?sqlite_sequence"?|PRAGMA writable_schema=(ON|OFF))$/,
-]
+const sqlite3Format: DumpFormat = {
+  header: ['PRAGMA foreign_keys=OFF', 'BEGIN TRANSACTION'],
+  // Half of the default limit of a command.
+  batchBytesMax: 512 * 1024,
+  isCertain: true,
+  newCheck: () => isSqlite3Statement,
+}
+
+const plainFormat: DumpFormat = {
+  header: ['BEGIN TRANSACTION'],
+  // Up to this size, the script could still turn out to be an ordinary transaction.
+  batchBytesMax: writeBytesMax,
+  isCertain: false,
+  newCheck: selfContainedCheck,
+}
+
+interface Dump {
+  readonly format: DumpFormat
+  /** The statements after the header that have been read. */
+  readonly body: readonly ScriptStatement[]
+  readonly rest: AsyncIterator<ScriptStatement>
+}
 
 /**
  * Loads a dump if the script begins with one. Yields the statements that remain for the caller to
@@ -38,11 +68,18 @@ export async function* loadLeadingDump(
   script: AsyncGenerator<ScriptStatement>,
 ): AsyncGenerator<ScriptStatement> {
   const head: ScriptStatement[] = []
-  let [bytes, isComplete] = [0, false]
-  while (bytes <= batchBytesMax && !isComplete) {
+  let format = sqlite3Format
+  let isDumpStatement = format.newCheck()
+  let bytes = 0
+  let isComplete = false
+  while (bytes <= format.batchBytesMax && !isComplete) {
     const { done, value } = await script.next()
     if (done) return yield* head
-    const expected = dumpHeader[head.length]
+    if (head.length === 0 && value.sql === plainFormat.header[0]) {
+      format = plainFormat
+      isDumpStatement = format.newCheck()
+    }
+    const expected = format.header[head.length]
     isComplete = expected === undefined && value.sql === 'COMMIT'
     head.push(value)
     // Add the few bytes that a batch needs to frame each statement.
@@ -51,47 +88,44 @@ export async function* loadLeadingDump(
     yield* head
     return yield* script
   }
-  const body = head.slice(dumpHeader.length)
-  if (isComplete && bytes <= batchBytesMax) await loadSmallDump(db, body, script)
-  else await importDump(db, body, script)
+  const dump = { format, body: head.slice(format.header.length), rest: script }
+  const isLarge = bytes > sqlite3Format.batchBytesMax
+  if (bytes > format.batchBytesMax) await importDump(db, dump)
+  else if (format.isCertain) await loadAsBatch(db, dump)
+  else {
+    const isNeeded = isLarge || head.some(({ sql }) => needsLoader(sql))
+    if (!isNeeded || !(await loadIfWithinLimits(db, dump))) yield* head
+  }
   yield* script
 }
 
-function isDumpStatement(sql: string): boolean {
-  // A driver would silently ignore the text after a NUL character.
-  if (sql.includes('\0')) return false
-  return (
-    isTableDefinition(sql) ||
-    statisticsPattern.test(sql) ||
-    otherDumpStatements.some((one) => one.test(sql))
-  )
+/** Returns false if the dump exceeds the limits of a batch, since a transaction may still fit. */
+async function loadIfWithinLimits(db: Database, dump: Dump): Promise<boolean> {
+  try {
+    await loadAsBatch(db, dump)
+    return true
+  } catch (error) {
+    if (error instanceof SqlError && /^TOO_(LARGE|MUCH_WORK)$/.test(error.code)) return false
+    throw error
+  }
 }
 
-/** Whether a statement creates an empty table. `CREATE TABLE … AS` would read other tables. */
-function isTableDefinition(sql: string): boolean {
-  if (!sql.startsWith('CREATE TABLE ')) return false
-  return !tokensOf(sql).some(({ text, depth }) => text === 'as' && depth === 0)
-}
-
-async function loadSmallDump(
-  db: Database,
-  body: readonly ScriptStatement[],
-  script: AsyncIterator<ScriptStatement>,
-): Promise<void> {
+async function loadAsBatch(db: Database, dump: Dump): Promise<void> {
+  const body = dump.body.slice(0, -1).filter(({ sql }) => !isStatistics(sql))
+  const isOfTable = ({ sql }: ScriptStatement): boolean =>
+    isTableDefinition(sql) || sql.startsWith('DROP TABLE ')
   // Create all tables first, and defer foreign keys: a row can precede the row it refers to.
   const statements = [
     { sql: 'PRAGMA defer_foreign_keys = ON', line: 1 },
-    ...body.filter(({ sql }) => isTableDefinition(sql)),
-    ...body
-      .slice(0, -1)
-      .filter(({ sql }) => !isTableDefinition(sql) && !statisticsPattern.test(sql)),
+    ...body.filter(isOfTable),
+    ...body.filter((statement) => !isOfTable(statement)),
   ]
   try {
     await db.batch(statements.map(({ sql }) => ({ sql })))
   } catch (error) {
     if (!(error instanceof SqlError) || error.outcome !== 'notApplied') throw error
     // Fall back to an import, which can also fill tables that migrations have created.
-    await importDump(db, body, script).catch((second: unknown) => {
+    await importDump(db, dump).catch((second: unknown) => {
       if (!(second instanceof SqlError) || second.code !== 'REFUSED') throw second
       const line = statements[error.statement ?? -1]?.line
       const place = line === undefined ? '' : `line ${line}: `
@@ -100,20 +134,20 @@ async function loadSmallDump(
   }
 }
 
-async function importDump(
-  db: Database,
-  head: readonly ScriptStatement[],
-  script: AsyncIterator<ScriptStatement>,
-): Promise<void> {
+async function importDump(db: Database, dump: Dump): Promise<void> {
   const names = `SELECT name FROM sqlite_schema
     WHERE name NOT GLOB 'sqlite_*' AND name NOT GLOB '_kontiki_*'`
   const existing = (await db.table(names)).rows.flat()
+  if (existing.length > 0 && !dump.format.isCertain) {
+    const remedy = `if it is a whole dump, add the first line ${sqlite3Format.header[0]};`
+    throw refusal('replacing the database by the script', remedy)
+  }
   const folder = mkdtempSync(join(tmpdir(), 'kontiki-dump-'))
   try {
     const path = join(folder, 'dump.sqlite')
     const file = openDriver(path)
     try {
-      await runDumpInFile(file, head, script)
+      await runDumpInFile(file, dump)
       const dumped = new Set(file.prepare(names).all().flat())
       const lost = existing.find((name) => !dumped.has(name))
       if (lost !== undefined) {
@@ -129,15 +163,13 @@ async function importDump(
 }
 
 /** Runs the statements of a dump in a file, up to its COMMIT. */
-async function runDumpInFile(
-  file: Driver,
-  head: readonly ScriptStatement[],
-  script: AsyncIterator<ScriptStatement>,
-): Promise<void> {
+async function runDumpInFile(file: Driver, { format, body, rest }: Dump): Promise<void> {
+  const isDumpStatement = format.newCheck()
+  const virtualTables = new Set<string | null>()
   file.allowSchemaWrites()
   file.exec('PRAGMA foreign_keys = OFF; PRAGMA synchronous = OFF; BEGIN')
   for (let i = 0; file.inTransaction(); i++) {
-    const statement: ScriptStatement | undefined = head[i] ?? (await script.next()).value
+    const statement: ScriptStatement | undefined = body[i] ?? (await rest.next()).value
     if (statement === undefined) {
       throw new SqlError('BAD_INPUT', 'the dump ends before its COMMIT, so nothing was loaded')
     }
@@ -146,7 +178,10 @@ async function runDumpInFile(
       if (sql !== 'COMMIT' && !isDumpStatement(sql)) {
         throw new Error('a complete dump has no such statement, so nothing was loaded')
       }
-      if (!statisticsPattern.test(sql)) file.exec(sql)
+      const virtualTable = objectOf('register', sql)
+      if (virtualTable !== null) virtualTables.add(virtualTable)
+      // Python also dumps the rows of a virtual table, which its shadow tables already have.
+      if (!isStatistics(sql) && !virtualTables.has(objectOf('insert', sql))) file.exec(sql)
     } catch (error) {
       throw new SqlError(codeOf(error) ?? 'BAD_INPUT', `line ${line}: ${(error as Error).message}`)
     }
