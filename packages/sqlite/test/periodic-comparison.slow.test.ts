@@ -35,6 +35,6 @@ test('the comparison continues after each restart', async () => {
     WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 5000) SELECT i FROM n`)
   await copy.file.close()
   expect(await compareOneRange(folder)).toEqual([''])
-  expect(await compareOneRange(folder)).toEqual(['Large', 2000])
-  expect(await compareOneRange(folder)).toEqual(['Large', 4000])
+  expect(await compareOneRange(folder)).toEqual(['Large', 2000n])
+  expect(await compareOneRange(folder)).toEqual(['Large', 4000n])
 })
