@@ -5,6 +5,7 @@ import type { StoreConnection } from './connection.ts'
 import { secondsOf } from './durations.ts'
 import { StoreError } from './errors.ts'
 import { lockLeaseId } from './internal-keys.ts'
+import { LateRevocations } from './late-revocations.ts'
 import { Lease } from './lease.ts'
 import { type Grant, needsRenewal, SpareLeases } from './spare-leases.ts'
 import type { WatchStartRevisions } from './watch-start-revisions.ts'
@@ -45,6 +46,7 @@ export class Leases {
   /** The leases with a pending grant or renewal, for which a lock has already sent its keys. */
   readonly #pendingGrants = new Set<Grant>()
   readonly #spareLeases = new SpareLeases()
+  readonly #lateRevocations: LateRevocations
   /** This clock includes the suspends of the host, because a lease also ages during those. */
   readonly #clock: CallClock = {
     now: () => this.#connection.runtime.now() + this.suspendedMs,
@@ -54,6 +56,7 @@ export class Leases {
   constructor(connection: StoreConnection, watchStarts: WatchStartRevisions) {
     this.#connection = connection
     this.#watchStarts = watchStarts
+    this.#lateRevocations = new LateRevocations(connection, (id) => this.#sendRevocation(id))
   }
 
   /** Whether `close` has nothing to revoke. */
@@ -168,7 +171,11 @@ export class Leases {
     await this.#revoke(grant)
   }
 
-  async #revoke({ id: leaseId }: Grant): Promise<void> {
+  #revoke({ id }: Grant): Promise<void> {
+    return this.#lateRevocations.revoke(id)
+  }
+
+  async #sendRevocation(leaseId: bigint): Promise<void> {
     // A starting watch must report the keys that this deletes. A revocation's result does not show
     // whether it deleted any, so first read the current revision, as a bound for the watch's start.
     if (this.#watchStarts.isWaiting) await this.#connection.ask({ kind: 'stats' })
