@@ -62,7 +62,7 @@ test('the deploy, the backup and the recovery of docs/guide/raft.md keep the cou
     await members[1].propose(5, { timeoutMs: 60_000 })
     ${step('member.takeSnapshot()))')}
     Counter.prototype.apply = function (amount) { return (this.value += 100 * amount) }
-    members = await Promise.all(voters.map((id) => open(id, { voters })))
+    members = await Promise.all(voters.map((id) => openMember(id, { voters })))
     await members[1].propose(1, { timeoutMs: 60_000 })
     ${step("to: await openStorage('backup')")}
     ${step("id: 'd'")}
