@@ -1,4 +1,4 @@
-/** Three processes with a bank as their state machine, whose program and runtime a test replaces. */
+/** Three processes that run a bank, whose program and runtime a test replaces. */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'

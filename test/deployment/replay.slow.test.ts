@@ -73,7 +73,7 @@ test.each([
   for (const { stdout } of programs) expect(stdout).not.toMatch(/REPLAY_CHANGED|DIVERGED/)
 })
 
-test('0.5.0 and this release agree with each other, and read the records of the other', async () => {
+test('0.5.0 and this release reach agreements, and read the records of the other', async () => {
   const release = installRelease('0.5.0')
   const bank = await startBank({ release })
   await (await bank.restart('a')).shows(/^ready/m)
@@ -94,9 +94,10 @@ function findNode(major: number): string {
 const node20 = findNode(20)
 const node24 = findNode(24)
 
-test.skipIf(!node20 || !node24).each(['this release', '0.5.0'])(
+test.for(['this release', '0.5.0'])(
   'a rolling change from Node 20 with %s to Node 24 only warns',
-  async (version) => {
+  async (version, { skip }) => {
+    skip(!node20 || !node24, 'it needs Node 20 and Node 24')
     const earlier = version === '0.5.0' && { release: installRelease(version) }
     const bank = await startBank({ node: node20, ...earlier })
     const stopWrites = repeat(bank.deposit)

@@ -2,8 +2,8 @@
  * Notices commands that read the wall clock or `Math.random()`. The members can agree on such a
  * value if it is rounded, but no replay reproduces it.
  *
- * The built-in properties become getters, which return wrappers only while a command runs. Replacing
- * them takes longer than most commands, so they stay until the current batch of commands has ended.
+ * The built-in properties become getters, which return wrappers only while a command runs.
+ * Replacing them takes longer than most commands, so they stay for the whole batch of commands.
  */
 import type { ClockWatch } from '../state-machine/index.ts'
 

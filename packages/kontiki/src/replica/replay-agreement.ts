@@ -35,7 +35,7 @@ export class ReplayAgreement {
 
   /**
    * Adds a server's record. Returns this server's record if a majority now agrees on it, and
-   * `outvoted` if too many voters differ for that. A minority that differs may run a changed program.
+   * `outvoted` if too many voters differ for that. A mere minority may run a changed program.
    */
   add(record: ReplayRecord, from: ServerId): ReplayRecord | 'outvoted' | null {
     const { id, configuration } = this.#state

@@ -79,7 +79,7 @@ export class ReplayCheck {
   #likelyCause({ runtime }: ReplayRecord, changed: readonly MachineDigest[]): string {
     const rule = 'the program has changed the rule of an old command'
     if (changed.length > 0 && changed.every(({ hasReadClock }) => hasReadClock)) {
-      return `a command reads the clock or Math.random(), which no replay repeats; otherwise ${rule}`
+      return `a command reads the clock or Math.random(), so replays differ; otherwise ${rule}`
     }
     const program = `${rule}, or is not deterministic (it may read the clock)`
     if (runtime === this.runtime) return program

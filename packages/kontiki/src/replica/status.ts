@@ -79,7 +79,7 @@ export interface ServerStatus {
   readonly disk: 'well' | 'full' | 'silent'
   /** Why full disks keep the whole cluster from writing. Absent if this server knows no reason. */
   readonly writesBlocked?: string
-  /** @internal True until the replay after a restart has passed its check, and then absent. */
+  /** True until the replay after a restart has passed its check, and then absent. */
   readonly checksReplay?: boolean
   /** The other members that do not answer this server. Absent if there are none. */
   readonly missingMembers?: readonly ServerId[]
