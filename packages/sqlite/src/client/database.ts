@@ -72,6 +72,9 @@ const transientCodes =
 /** How long `ready` waits for a new database to become active, which can need a whole deploy. */
 const activationWaitMs = 3000
 
+/** How long a store's `ready` waits for the copy of a restarted member to catch up. */
+const catchUpWaitMs = 10_000
+
 /** Interval at which a call is repeated while its procedure is not active. */
 export const activationPauseMs = 100
 
@@ -111,7 +114,8 @@ export class Database extends Statements {
     this.#isMigrated =
       this.#countAppliedMigrations(route.copy?.migrated ?? []) === migrations.length
     readySteps.set(this, {
-      finish: (deadline) => this.#runOrTryMigrations(deadline),
+      finish: (deadline) =>
+        this.#isMigrated ? this.#awaitOwnCopy(deadline) : this.#runOrTryMigrations(deadline),
       problem: () => (this.#migrating === null ? null : this.#migrationFailure),
     })
   }
@@ -326,6 +330,19 @@ export class Database extends Statements {
     const changed = run.findIndex((script, i) => hashOfMigration(script) !== hashes[i])
     if (changed !== -1) throw changedMigrationError(changed + 1)
     return run.length
+  }
+
+  /**
+   * Gives the copy of a restarted member time to catch up, so that its first queries do not time
+   * out. A copy that stays behind, as on a full disk, must not keep the store from becoming ready.
+   */
+  async #awaitOwnCopy({ leftMs, signal }: Deadline): Promise<void> {
+    // Only a migration that has run shows that the database is active, and so can answer.
+    if (!this.#route.copy?.migrated.length) return
+    const timeoutMs = Math.min(catchUpWaitMs, Math.ceil(leftMs / 2))
+    await catchUp(this.#route, { timeoutMs, signal }).catch((error) => {
+      if (error.code === 'ABORTED' || error.code === 'CLOSED') throw error
+    })
   }
 
   /** Runs the migrations, or only tests them in memory while the database is not active yet. */
