@@ -44,6 +44,7 @@ export interface Instruction {
   readonly opcode: string
   readonly p1: number
   readonly p2: number
+  readonly p3: number
   readonly p4: string
   /** For an instruction that opens a cursor: the table whose root page is `p2`. */
   readonly table: string | undefined
@@ -77,6 +78,7 @@ export function programsOf(
       opcode: String(opcode),
       p1: Number(p1),
       p2: Number(p2),
+      p3: Number(p3),
       p4: String(p4),
       table,
     })

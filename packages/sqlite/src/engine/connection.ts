@@ -13,6 +13,7 @@ import {
 } from './driver.ts'
 import { codeOf, refusal, SqlError } from './errors.ts'
 import { Functions } from './functions.ts'
+import { findIndexRange, type IndexRange } from './index-range.ts'
 import { readMetadata } from './notes.ts'
 import { padLists } from './padded-lists.ts'
 import {
@@ -32,6 +33,8 @@ export interface Statement extends Parsed, Effects {
   readonly prepared: Prepared
   /** Whether the SQL ends with `typedResultMark`, which requests the declared column types. */
   readonly isTyped?: boolean
+  /** The loop over an index without which the statement would be quick. */
+  readonly indexRange?: IndexRange | null
   /** The number of positional parameters. */
   readonly positions: number
   /** Queries that detect the largest possible rowid in a table that the statement writes. */
@@ -244,6 +247,19 @@ export class Connection {
     throw largestRowidError()
   }
 
+  /** Whether a statement of a write may run on the event loop with these parameters. */
+  isQuick(statement: Statement, params: unknown): boolean {
+    const { isQuick, indexRange } = statement
+    // A temporary table could hide the table of the index.
+    if (isQuick || !indexRange || this.hasTemporaryObjects) return isQuick
+    try {
+      return indexRange.isShort((sql) => this.own(sql), valuesOf(statement, params))
+    } catch {
+      // This error must not become the entry's result, since other servers may not measure.
+      return false
+    }
+  }
+
   /** Throws if a statement of a write needs too much work, and limits its recursions. */
   limitWork({ nests }: Statement): void {
     let steps = recursionRowsMax
@@ -319,6 +335,7 @@ export class Connection {
       ...statement,
       ...effects,
       isQuick: effects.isQuick && (changes || parsed.isRead),
+      indexRange: isBounded && (changes || parsed.isRead) ? findIndexRange(programs) : null,
       prepared: this.driver.prepare(sql, instructions),
       rowidChecks: changes ? this.#rowidChecks(effects) : [],
       rowidTriggerTables: changes && this.isRevision2 ? findRowidTriggerTables(programs) : [],

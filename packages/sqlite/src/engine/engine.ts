@@ -417,11 +417,9 @@ export class Engine {
   #run(sql: string, params: unknown, mayBeLong: boolean, rowsMax = Infinity): PackedTable {
     if (!mayBeLong && sql.length > inlineSqlLengthMax) this.#deferIfRole('server')
     const statement = this.connection.write(sql)
-    if (
-      !mayBeLong &&
-      (!statement.isQuick || this.runtime.now() > this.#transactionEndsAt + transactionBudgetMs)
-    ) {
-      this.#deferIfRole('server')
+    if (!mayBeLong && this.#settings.role === 'server') {
+      const isLate = this.runtime.now() > this.#transactionEndsAt + transactionBudgetMs
+      if (isLate || !this.connection.isQuick(statement, params)) throw needsOtherContext
     }
     if (statement.actsAtCommit) this.#runAlone()
     this.#hasWritten ||= !statement.isRead
