@@ -1,0 +1,28 @@
+/**
+ * A rolling upgrade from the last release, and the rollback, under the mixed load of the benchmark
+ * `service`: sessions, counters, SQL, transactions, jobs, locks and a task.
+ */
+import { beforeAll, expect, onTestFinished, test } from 'vitest'
+import { provideDriver } from '../../scripts/sqlite/driver.ts'
+import { Program } from '../harness/running.ts'
+import { readText, root } from '../tidy/tree.ts'
+import { installRelease, libraryVersions } from './libraries.ts'
+
+const last = libraryVersions.at(-1) as string
+const current: string = JSON.parse(readText('package.json')).version
+
+beforeAll(provideDriver, 900_000)
+
+test(`a service goes from ${last} to the current code and back, and nothing fails`, async () => {
+  const load = ['--minutes', '0.6', '--rate', '40']
+  const deploys = ['--kinds', 'deploy', '--baseline', installRelease(last)]
+  const command = ['npm', 'run', '--silent', 'bench', '--', 'service', ...load, ...deploys]
+  const bench = new Program(command, { cwd: root, hasGroup: true })
+  onTestFinished(async () => void (await bench.kill()))
+  const { status, stdout, stderr } = await bench.ended
+
+  expect(status, stdout + stderr).toBe(0)
+  expect(stdout.match(/(?<=deploying )\S+/g)).toEqual([current, current, current, last, last, last])
+  expect(stdout).toMatch(/^\d{4,} requests, 0 failures$/m)
+  expect(stdout.match(/^the data of instance \d is right/gm)).toHaveLength(3)
+}, 300_000)
