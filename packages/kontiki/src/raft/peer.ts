@@ -55,9 +55,9 @@ export class Peer {
   provenContactAt: Milliseconds
   /**
    * The highest request id that the peer has certainly reached in its answers. If it echoes ids,
-   * this is the latest echoed id. Otherwise it is the number n of its successes: n distinct requests
-   * were answered, so the latest of them is at least the n-th. (legacy-peer.ts explains this
-   * argument and its limit.)
+   * this is the latest echoed id. Otherwise it is the number n of its successes: n distinct
+   * requests were answered, so the latest of them is at least the n-th. (legacy-peer.ts explains
+   * this argument and its limit.)
    */
   answeredThrough: RequestId
   /** Requests sent since the peer last answered. */
