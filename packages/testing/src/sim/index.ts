@@ -2,6 +2,9 @@
 
 export { defineChecks } from './checkers/index.ts'
 export { SimFolders } from './disk/folders.ts'
+export type { NamedScope, ScopeDefinition } from './explore/index.ts'
+export { definitionOf, replay, search, stepsInTrace } from './explore/index.ts'
+export { namedScopes } from './explore/scopes/index.ts'
 export { Damage } from './faults/damage.ts'
 export { SelfRepair } from './faults/damage-repair.ts'
 export { faultNamed, faultNames, isFaultKind } from './faults/faults.ts'

@@ -1,6 +1,6 @@
 /** The exhaustive explorer, with scopes that are small enough for a test, and its counts. */
 import { describe, expect, test } from 'vitest'
-import { Fingerprint, Fingerprints } from '../../src/sim/explore/explore.ts'
+import { Fingerprint, Fingerprints } from '../../src/sim/explore/fingerprints.ts'
 import { defaultScope, explore } from '../../src/sim/explore/index.ts'
 
 const small = { ...defaultScope, terms: 1, commands: 1, crashes: 0 }
@@ -9,7 +9,7 @@ describe('a scope', () => {
   test('is explored completely, and every guarantee holds in it', () => {
     const result = explore(small)
     expect(result).toMatchObject({ isExhausted: true, breach: null })
-    expect(result.states).toBeGreaterThan(300)
+    expect(result.states).toBeGreaterThan(200)
     expect(result.localStates).toBeGreaterThan(50)
   })
 

@@ -1,151 +1,135 @@
-/**
- * Checks the guarantees of Figure 3.2, and the rule of one vote per term, in every state that the
- * explorer finds.
- */
-import type { Entry, Message } from 'kontiki/internal/raft'
-import type { Breach } from '../checkers/index.ts'
+/** The guarantees that concern several servers: those of Figure 3.2, and what they rest on. */
+import type { Configuration, LogIndex } from 'kontiki/internal/raft'
+import { isQuorum } from '../checkers/index.ts'
 import {
-  type ClusterState,
-  existAndAreEqual,
-  isSavedOnMajority,
-  type LocalState,
-  type StateSpace,
-} from './world.ts'
+  agreedIndex,
+  configurationsIn,
+  endOf,
+  isUpToDate,
+  newestConfiguration,
+} from './definitions.ts'
+import type { History } from './history.ts'
+import type { ServerView } from './server-view.ts'
+import { Violation } from './violation.ts'
 
-/** Returns the first guarantee that `world` violates, or null. `before` is the previous state. */
-export function findViolation(
-  worlds: StateSpace,
-  before: ClusterState,
-  world: ClusterState,
-): Breach | null {
-  return (
-    checkElectionSafety(world) ??
-    checkOneVotePerTerm(worlds, before, world) ??
-    checkLogMatching(world) ??
-    checkLeaderAppendOnly(before, world) ??
-    checkStateMachineSafety(world) ??
-    checkLeaderCompleteness(world) ??
-    checkCommittedOnMajority(before, world) ??
-    checkReadsSeeCommits(world)
-  )
-}
-
-function checkElectionSafety({ leaders }: ClusterState): Breach | null {
-  for (let i = 1; i < leaders.length; i++) {
-    const a = leaders[i - 1]
-    const b = leaders[i]
-    if (a === undefined || b === undefined || a.term !== b.term) continue
-    const detail = `servers ${a.server} and ${b.server} both led term ${a.term}`
-    return { invariant: 'Election Safety', detail }
+/** Checks one state of the cluster. Throws a {@link Violation} for the first broken guarantee. */
+export function checkCluster(history: History, servers: readonly ServerView[]): void {
+  for (const [at, server] of servers.entries()) {
+    for (const other of servers.slice(at + 1)) checkLogMatching(server, other)
+    checkStateMachineSafety(history, server)
+    checkNextElection(history, server, servers)
+    if (server.role !== 'leader') continue
+    checkLeaderCompleteness(history, server)
+    checkReadIndex(history, server)
+    for (const peer of servers) checkMatchIndex(server, peer)
   }
-  return null
 }
 
-/** Checks that each server votes at most once in a term (§3.4), over all messages ever sent. */
-function checkOneVotePerTerm(
-  worlds: StateSpace,
-  before: ClusterState,
-  world: ClusterState,
-): Breach | null {
-  if (before.messages === world.messages) return null
-  const given = new Map<string, string>()
-  for (const id of world.messages) {
-    const vote = voteProvedBy(worlds.messages.get(id))
-    if (vote === null) continue
-    const [voterAndTerm, candidate] = vote
-    const other = given.get(voterAndTerm)
-    if (other !== undefined && other !== candidate) {
-      const detail = `${voterAndTerm} voted for ${other} and for ${candidate}`
-      return { invariant: 'One vote per term', detail }
-    }
-    given.set(voterAndTerm, candidate)
-  }
-  return null
+function checkLogMatching(a: ServerView, b: ServerView): void {
+  const agreed = agreedIndex(a.log, b.log)
+  const shared = a.log.findLast(({ index, term }) => b.log[index - 1]?.term === term)
+  if (shared === undefined || shared.index <= agreed) return
+  const both = `servers ${a.id} and ${b.id} both have ${shared.index}@${shared.term}`
+  throw new Violation('Log Matching', `${both}, but differ at index ${agreed + 1}`)
 }
 
-/** Returns the vote that a message proves: a granted one, or a candidate's vote for itself. */
-function voteProvedBy(message: Message): [string, string] | null {
-  if (message.kind === 'requestVoteResponse' && message.voteGranted) {
-    return [`server ${message.from} in term ${message.term}`, message.to]
-  }
-  if (message.kind === 'requestVoteRequest') {
-    return [`server ${message.from} in term ${message.term}`, message.from]
-  }
-  return null
+function checkStateMachineSafety({ committed }: History, server: ServerView): void {
+  const agreed = agreedIndex(server.log, committed)
+  if (agreed >= server.commitIndex) return
+  const detail = `server ${server.id} has committed a different entry at index ${agreed + 1}`
+  throw new Violation('State Machine Safety', detail)
 }
 
-function checkLogMatching({ servers }: ClusterState): Breach | null {
-  for (const [i, a] of servers.entries()) {
-    for (const b of servers.slice(i + 1)) {
-      const index = mismatchIndex(a, b)
-      if (index === null) continue
-      const detail = `servers ${a.server} and ${b.server} agree at a later index, not at ${index}`
-      return { invariant: 'Log Matching', detail }
-    }
-  }
-  return null
+function checkLeaderCompleteness({ committed, commitTerms }: History, leader: ServerView): void {
+  // A leader of an old term may lack entries that a later leader has committed.
+  const neededIndex = commitTerms.findLastIndex((term) => term <= leader.currentTerm) + 1
+  if (agreedIndex(leader.log, committed) >= neededIndex) return
+  const detail = `leader ${leader.id} lacks the committed entry ${neededIndex}`
+  throw new Violation('Leader Completeness', detail)
 }
 
-/** Returns an index at which two logs violate Log Matching, or null if there is none. */
-function mismatchIndex(a: LocalState, b: LocalState): number | null {
-  let last = Math.min(a.log.length, b.log.length)
-  while (last > 0 && a.log[last - 1]?.term !== b.log[last - 1]?.term) last -= 1
-  for (let i = 0; i < last; i++) if (!existAndAreEqual(a.log[i], b.log[i])) return i + 1
-  return null
+/**
+ * Checks Leader Completeness one election ahead: if all servers crashed now, a server that lacks a
+ * committed entry could not win. So a scope needs neither those crashes nor that election.
+ */
+function checkNextElection(
+  { committed }: History,
+  candidate: ServerView,
+  servers: readonly ServerView[],
+): void {
+  const { log } = candidate.disk
+  const agreed = agreedIndex(log, committed)
+  if (agreed === committed.length) return
+  const configuration = newestConfiguration(log, candidate.initialConfiguration)
+  const voters = servers
+    .filter((voter) => hasListedDisk(configuration, voter))
+    .filter(({ disk }) => endOf(disk.log).term >= disk.rebuildTerm)
+    .filter(({ disk }) => isUpToDate(endOf(log), endOf(disk.log)))
+    .map(({ id }) => id)
+  if (!voters.includes(candidate.id) || !isQuorum(configuration, new Set(voters))) return
+  const lack = `the disk of server ${candidate.id} lacks the committed entry ${agreed + 1}`
+  throw new Violation('Leader Completeness', `${lack}, but ${voters.join(', ')} could elect it`)
 }
 
-function checkLeaderAppendOnly(before: ClusterState, world: ClusterState): Breach | null {
-  for (const [i, server] of world.servers.entries()) {
-    const old = before.servers[i] as LocalState
-    if (old === server || old.role !== 'leader' || server.role !== 'leader') continue
-    if (old.currentTerm !== server.currentTerm) continue
-    if (old.log.every((entry, at) => existAndAreEqual(entry, server.log[at]))) continue
-    return { invariant: 'Leader Append-Only', detail: `leader ${server.server} changed its log` }
-  }
-  return null
+/** Checks that a leader's read index covers every entry that any server committed in its term. */
+function checkReadIndex({ commitTerms }: History, leader: ServerView): void {
+  const { id, readIndex, currentTerm } = leader
+  const neededIndex = commitTerms.lastIndexOf(currentTerm) + 1
+  if (readIndex === null || readIndex >= neededIndex) return
+  const detail = `leader ${id} would read at index ${readIndex}, before entry ${neededIndex}`
+  throw new Violation('Reads see all commits', detail)
 }
 
-function checkStateMachineSafety({ servers, committed }: ClusterState): Breach | null {
-  for (const server of servers) {
-    for (let i = 0; i < server.commitIndex; i++) {
-      if (existAndAreEqual(server.log[i], committed[i])) continue
-      const detail = `server ${server.server} has committed another entry at index ${i + 1}`
-      return { invariant: 'State Machine Safety', detail }
-    }
-  }
-  return null
+/** Checks that the entries which a leader counts for a peer are on that peer's disk. */
+function checkMatchIndex(leader: ServerView, peer: ServerView): void {
+  const index = leader.heldIndexes.get(peer.id) ?? 0
+  // A later leader may have replaced the entries.
+  if (peer.disk.currentTerm > leader.currentTerm || countsAsCopy(leader, peer, index)) return
+  if (!hasListedDisk(newestConfiguration(leader.log, leader.initialConfiguration), peer)) return
+  const detail = `leader ${leader.id} counts entry ${index} for ${peer.id}, whose disk lacks it`
+  throw new Violation('Acknowledged entries are durable', detail)
 }
 
-function checkLeaderCompleteness({ servers, committed, leaders }: ClusterState): Breach | null {
-  const latest = leaders.at(-1)
-  for (const server of servers) {
-    // A leader of an old term may lack entries that a later one has committed.
-    if (server.role !== 'leader' || server.currentTerm !== latest?.term) continue
-    for (const entry of committed) {
-      if (existAndAreEqual(server.log[entry.index - 1], entry)) continue
-      const detail = `leader ${server.server} lacks committed entry ${entry.index}@${entry.term}`
-      return { invariant: 'Leader Completeness', detail }
-    }
-  }
-  return null
+/** Checks that a new leader has the durable votes of a quorum. */
+export function checkElection(leader: ServerView, servers: readonly ServerView[]): void {
+  const { id, currentTerm, log, initialConfiguration } = leader
+  // The disk of a server in a later term no longer shows its vote.
+  const voters = servers
+    .filter(({ disk }) => disk.currentTerm >= currentTerm)
+    .filter(({ disk }) => disk.currentTerm > currentTerm || disk.votedFor === id)
+    .map((voter) => voter.id)
+  const logAsCandidate = log.filter(({ term }) => term < currentTerm)
+  if (isQuorum(newestConfiguration(logAsCandidate, initialConfiguration), new Set(voters))) return
+  const detail = `server ${id} leads term ${currentTerm} without the durable votes of a quorum`
+  throw new Violation('Election Safety', detail)
 }
 
-/** Checks that a majority holds an entry when it is first committed. */
-function checkCommittedOnMajority(before: ClusterState, world: ClusterState): Breach | null {
-  const fresh = world.committed.slice(before.committed.length)
-  const missing = fresh.find((entry: Entry) => !isSavedOnMajority(world, entry))
-  if (missing === undefined) return null
-  const detail = `entry ${missing.index}@${missing.term} is committed, but no majority has it`
-  return { invariant: 'Committed entries are on a majority', detail }
+/**
+ * Checks that an entry is on the disks of a quorum when the first server commits it. The quorum may
+ * belong to the entry's own configuration, or to a later one in the log.
+ */
+export function checkFirstCommit(
+  server: ServerView,
+  index: LogIndex,
+  servers: readonly ServerView[],
+): void {
+  const { id, log, initialConfiguration } = server
+  const holders = servers.filter((peer) => countsAsCopy(server, peer, index)).map((peer) => peer.id)
+  const own = newestConfiguration(log.slice(0, index), initialConfiguration)
+  // The commit of a joint configuration appends the final one, which must not justify that commit.
+  const later = log[index - 1]?.kind === 'configuration' ? [] : configurationsIn(log.slice(index))
+  if ([own, ...later].some((configuration) => isQuorum(configuration, new Set(holders)))) return
+  const detail = `server ${id} commits entry ${index}, which is only on the disks [${holders}]`
+  throw new Violation('Committed entries are on a majority', detail)
 }
 
-/** Checks that a leader's read index covers every entry of its term that any server committed. */
-function checkReadsSeeCommits({ servers, committed }: ClusterState): Breach | null {
-  for (const { server, readIndex, currentTerm } of servers) {
-    if (readIndex === null || committed.at(-1)?.term !== currentTerm) continue
-    if (readIndex >= committed.length) continue
-    const detail = `leader ${server} would read at ${readIndex}, before entry ${committed.length}`
-    return { invariant: 'Reads see all commits', detail }
-  }
-  return null
+/** Whether the peer's disk has the server's entries through `index`, or has lost them unnoticed. */
+function countsAsCopy(server: ServerView, peer: ServerView, index: LogIndex): boolean {
+  if (agreedIndex(peer.disk.log, server.log) >= index) return true
+  return peer.disk.rebuildTerm > server.currentTerm && !server.forgetfulPeers.includes(peer.id)
+}
+
+/** Whether the server has the data directory that the configuration lists, if it lists one. */
+function hasListedDisk({ incarnations }: Configuration, { id, disk }: ServerView): boolean {
+  return (incarnations?.get(id) ?? disk.incarnation) === disk.incarnation
 }

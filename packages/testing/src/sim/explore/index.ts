@@ -1,3 +1,7 @@
 /** Explores all states of the pure core within a limited scope; see explore.ts. */
-export type { Exploration, Scope } from './explore.ts'
-export { defaultScope, explore } from './explore.ts'
+export type { Scope } from './bounded-scope.ts'
+export { defaultScope, definitionOf } from './bounded-scope.ts'
+export type { Exploration } from './explore.ts'
+export { explore, search } from './explore.ts'
+export type { NamedScope, ScopeDefinition } from './scope.ts'
+export { replay, stepsInTrace } from './trace.ts'

@@ -1,0 +1,60 @@
+/** Each reduction of the explorer finds the same situations as the full search, in fewer states. */
+import { describe, expect, test } from 'vitest'
+import { type ScopeDefinition, search } from '../../src/sim/explore/index.ts'
+import { allReductions, noReductions, type Reductions } from '../../src/sim/explore/scope.ts'
+import { namedScopes } from '../../src/sim/explore/scopes/index.ts'
+import { fingerprintOf } from '../../src/sim/explore/server-fingerprint.ts'
+
+/** Searches a scope, and collects all that the guarantees are about: servers, disks and history. */
+function situationsIn(scope: ScopeDefinition, reductions: Reductions) {
+  const situations = new Map<string, string>()
+  const { states, isExhausted } = search(scope, {
+    statesMax: 300_000,
+    reductions,
+    visit({ history, endpoints }) {
+      const parts = [history, ...endpoints.map(({ state }) => state.view)]
+      // The numbers identify the parts only within one search.
+      const key = parts.map(({ number }) => number).join()
+      if (situations.has(key)) return
+      situations.set(key, fingerprintOf(parts.map((part) => ({ ...part, number: 0 }))))
+    },
+  })
+  expect(isExhausted).toBe(true)
+  return { states, situations: [...situations.values()].sort() }
+}
+
+const compared = [
+  'course-election',
+  'offer-disk-report',
+  'offer-change',
+  'read-deposed-leader',
+  'lease-late-vote',
+  'snapshot-election',
+].map((name) => namedScopes.find((scope) => scope.name === name) as ScopeDefinition)
+
+const variants: [string, Reductions][] = [
+  ['answersAtOnce', { ...noReductions, answersAtOnce: true }],
+  ['dropsObsoletePackets', { ...noReductions, dropsObsoletePackets: true }],
+  ['ignoresBookkeeping', { ...noReductions, ignoresBookkeeping: true }],
+  ['all reductions', allReductions],
+]
+
+describe('compared with the full search', () => {
+  const fullSearches = new Map<ScopeDefinition, ReturnType<typeof situationsIn>>()
+
+  test.each(variants)(
+    '%s: the same situations in fewer states',
+    { timeout: 240_000 },
+    (_, reductions) => {
+      let savedStates = 0
+      for (const scope of compared) {
+        const full = fullSearches.get(scope) ?? situationsIn(scope, noReductions)
+        fullSearches.set(scope, full)
+        const reduced = situationsIn(scope, reductions)
+        expect(reduced.situations).toEqual(full.situations)
+        savedStates += full.states - reduced.states
+      }
+      expect(savedStates).toBeGreaterThan(0)
+    },
+  )
+})
