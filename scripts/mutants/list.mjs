@@ -5,6 +5,7 @@
 
 import { mutantsOfAccess } from './access.mjs'
 import { mutantsOfTheCore } from './core.mjs'
+import { mutantsOfDepartures } from './departures.mjs'
 import { mutantsOfDigests } from './digests.mjs'
 import { mutantsOfDiscovery } from './discovery.mjs'
 import { mutantsOfDisks } from './disks.mjs'
@@ -34,6 +35,7 @@ import { mutantsOfWorkers } from './workers.mjs'
  * @property {string} bug
  * @property {object} [overrides] settings of the simulator that differ from the default
  * @property {string[]} [tests] test files or folders that catch it if the simulator cannot
+ * @property {string} [scope] the scope of the explorer that catches it, instead of the simulator
  */
 
 /** In the order of results.tsv. */
@@ -61,4 +63,5 @@ export const mutants = [
   ...mutantsOfSlowness,
   ...mutantsOfRepair,
   ...mutantsOfLogOnDisk,
+  ...mutantsOfDepartures,
 ]

@@ -6,6 +6,7 @@
 //   npm run mutants -- --only NAME        one (or several, separated by commas)
 //   npm run mutants -- --only NAME --keep keeps the copy; prints the story and the shrunk scenario
 //   npm run mutants -- --write            records the results in scripts/mutants/results.tsv
+//   npm run mutants -- --explorer         the core's safety mutants, against the explorer alone
 //
 // With --random or --changed, it generates mutants instead:
 //
@@ -37,6 +38,7 @@ execFileSync(process.execPath, compile, {
   stdio: 'inherit',
 })
 const { compiledPath, copyInto, root, writeSource } = await import('../dist/mutants/workspace.js')
+const { breaksSafetyOfCore } = await import('../dist/mutants/core-safety.js')
 
 function readOptions() {
   try {
@@ -47,6 +49,7 @@ function readOptions() {
         seeds: { type: 'string', default: '1000' },
         jobs: { type: 'string', default: String(availableParallelism()) },
         write: { type: 'boolean', default: false },
+        explorer: { type: 'boolean', default: false },
         random: { type: 'string' },
         seed: { type: 'string' },
         changed: { type: 'string' },
@@ -73,6 +76,7 @@ function wholeNumber(name, usual) {
 if ((values.random ?? values.changed) !== undefined) {
   const { changed, folder, matching = '', only, keep, write } = values
   if (only !== undefined || keep || write) refuse('--only, --keep and --write need listed mutants')
+  if (values.explorer) refuse('--explorer needs listed mutants')
   if (changed !== undefined && folder !== undefined)
     refuse('--changed cannot be used with --folder')
   const [count, seed] = [wholeNumber('random', Infinity), wholeNumber('seed', 1)]
@@ -85,7 +89,8 @@ if ((values.seed ?? values.folder ?? values.matching) !== undefined) {
 }
 
 const seeds = Number(values.seeds)
-const chosen = values.only === undefined ? mutants : values.only.split(',').map(named)
+const listed = values.explorer ? mutants.filter(breaksSafetyOfCore) : mutants
+const chosen = values.only === undefined ? listed : values.only.split(',').map(named)
 
 function named(name) {
   const mutant = mutants.find((one) => one.name === name)
@@ -167,14 +172,26 @@ async function runOn(folder, script, job) {
   }
 }
 
+/** Runs the small scopes of the explorer on the copy, beginning with the scope `first`. */
+function runExplorer(folder, first) {
+  return runOn(folder, '../dist/mutants/explore.js', { first })
+}
+
+/** The result in explorer.tsv for a mutant that only the simulator or a test catches. */
+const missedByExplorer = { by: 'missed', seeds: '' }
+
 const plays = 'test/scenarios.test.ts'
 
 /** Number of seeds to run before the scenarios, which take as long as three seeds. */
 const firstSeeds = 40
 
 /** Yields the searches for a mutant, in order. */
-function* searches({ name, tests, overrides: given }, folder) {
+function* searches({ name, tests, scope, overrides: given }, folder) {
   const { by = '', seeds: hint = '' } = known.get(name) ?? {}
+  if (values.explorer || scope !== undefined) {
+    yield runExplorer(folder, scope ?? /^the scope (\S+):/.exec(by)?.[1])
+    return
+  }
   if (tests !== undefined) {
     // The scenarios run without the test runner, whose start takes longer than they do.
     if (tests.includes(plays)) yield runOn(folder, 'play.mjs', {})
@@ -268,7 +285,7 @@ for (const mutant of lost) {
 }
 if (lost.length > 0) process.exit(1)
 
-const table = join(root, 'scripts/mutants/results.tsv')
+const table = join(root, 'scripts/mutants', values.explorer ? 'explorer.tsv' : 'results.tsv')
 const known = readTable(table)
 console.log(['mutant'.padEnd(38), 'caught by'.padEnd(38), ' seed', ' seconds'].join(''))
 const waiting = [...chosen]
@@ -283,9 +300,10 @@ async function worker() {
     const { found, caught } = verdict
     if (caught) results.set(mutant.name, { by: found.broken, seeds: seedOf(found) })
     else missed.push(mutant.name)
+    if (!caught && values.explorer) results.set(mutant.name, missedByExplorer)
     console.log(row(verdict))
     // Written after each mutant, so that an interrupted run keeps its results.
-    if (values.write) writeTable(table, mutants, results)
+    if (values.write) writeTable(table, listed, results)
     if (values.keep && found !== null) folder = null
     else uproot(mutant, folder)
   }
@@ -293,6 +311,7 @@ async function worker() {
 }
 
 await Promise.all(Array.from({ length: Math.min(values.jobs, chosen.length) }, worker))
-console.log(`${results.size} of ${chosen.length} caught`)
+console.log(`${chosen.length - missed.length} of ${chosen.length} caught`)
 if (missed.length > 0) console.log(`not caught: ${missed.join(', ')}`)
-process.exit(missed.length === 0 ? 0 : 1)
+const isKnownMiss = (name) => known.get(name)?.by === missedByExplorer.by
+process.exit(missed.every(isKnownMiss) ? 0 : 1)
