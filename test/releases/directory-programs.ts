@@ -1,13 +1,14 @@
 /**
  * Programs whose whole data directory is recorded: additional state machines, databases,
- * keys that expire, tasks, jobs, locks of other hosts, repairs, discovery, etcd's import and the
- * storage of `openReplica`. Do not change what they read.
+ * keys that expire, tasks, jobs, replay records, locks of other hosts, repairs, discovery, etcd's
+ * import and the storage of `openReplica`. Do not change what they read.
  */
 import { createHash } from 'node:crypto'
 import fs, { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { syncBuiltinESMExports } from 'node:module'
 import os from 'node:os'
 import { join } from 'node:path'
+import { setTimeout } from 'node:timers/promises'
 import type * as Sqlite from '@kontiki/sqlite'
 import { freePorts, Program, waitFor } from '@kontiki/testing/internal/process'
 import type * as Replica from 'kontiki/replica'
@@ -270,6 +271,101 @@ async function queuedJobs({ kontiki }: Release, dataDir: string, snapshots: Snap
   }
 }
 
+/** Queues with a waiting job each. Those of odd rounds are paused, and the others were resumed. */
+async function pausedQueues({ kontiki }: Release, dataDir: string, snapshots: Snapshots) {
+  const store = await kontiki.openStore(settingsOf(dataDir, snapshots))
+  const queueOf = (round: number) => store.queue<number>(`queue ${round}`)
+  return {
+    async write(round: number) {
+      await queueOf(round).pause()
+      await queueOf(round).addAll([{ input: round, id: 'job' }])
+      if (round % 2 === 0) await queueOf(round).resume()
+    },
+    read() {
+      const queues = [0, 1, 2, 3, 9].map(queueOf)
+      return Promise.all(
+        queues.map(async (one) => [await one.isPaused(), (await one.counts()).waiting]),
+      )
+    },
+    close: () => store.close(),
+  }
+}
+
+/** Jobs that were replaced while they ran, waited, or were delayed. All wait with the new input. */
+async function replacedJobs({ kontiki }: Release, dataDir: string, snapshots: Snapshots) {
+  const store = await kontiki.openStore(settingsOf(dataDir, snapshots))
+  const queueOf = (round: number) => store.queue<string>(`queue ${round}`)
+  return {
+    async write(round: number) {
+      const queue = queueOf(round)
+      const replace = (id: string) => queue.add('new', { id, replace: true })
+      const stop = new AbortController()
+      await queue.add('old', { id: 'running' })
+      const replaceOwnJob = async (): Promise<void> => {
+        stop.abort()
+        await replace('running')
+      }
+      await queue.work(replaceOwnJob, { signal: stop.signal, grace: '1m' })
+      await queue.add('old', { id: 'waiting', priority: 'low' })
+      await queue.add('old', { id: 'delayed', delay: '3650d' })
+      for (const id of ['waiting', 'delayed']) await replace(id)
+    },
+    read() {
+      const jobs = [0, 1, 2, 3, 9].flatMap((round) =>
+        ['running', 'waiting', 'delayed'].map(async (id) => {
+          const job = await queueOf(round).get(id)
+          return job && [job.id, job.state, job.input]
+        }),
+      )
+      return Promise.all(jobs)
+    },
+    close: () => store.close(),
+  }
+}
+
+/** Opens a member of `replayRecords`, which stops unless its replay matches its records. */
+export function openTill(kontiki: Kontiki, place: TillPlace, fee: number) {
+  const machine = kontiki.defineMachine({
+    version: 1,
+    state: () => ({ total: 0, sales: new Map<string, { price: number }>() }),
+    commands: {
+      sell(state, price: number) {
+        state.sales.set(`größe ${price}`, { price })
+        state.total += price + fee
+        return state.total
+      },
+    },
+    queries: { all: ({ total, sales }) => [total, [...sales]] },
+  })
+  const { id, servers } = place
+  const snapshots = { ...place.snapshots, acceptChangedReplay: false }
+  const settings = settingsOf(join(place.dataDir, id), snapshots)
+  return kontiki.openServer({ ...settings, id, servers, bootstrap: true, machine })
+}
+
+interface TillPlace {
+  readonly id: string
+  readonly servers: string
+  readonly dataDir: string
+  readonly snapshots: Snapshots
+}
+
+/** Three members that have compared the digests of their state, and stored them for a replay. */
+async function replayRecords({ kontiki }: Release, dataDir: string, snapshots: Snapshots) {
+  const servers = (await freePorts(3)).map((port, at) => `${'abc'[at]}=127.0.0.1:${port}`).join()
+  const open = (id: string) => openTill(kontiki, { id, servers, dataDir, snapshots }, 0)
+  const members = await Promise.all(['a', 'b', 'c'].map(open))
+  return {
+    async write(round: number) {
+      for (const [at, { commands }] of members.entries()) await commands.sell(10 * round + at)
+      // Members make a record for each second of the cluster's time.
+      await setTimeout(1100)
+    },
+    read: () => Promise.all(members.map(({ queries }) => queries.all())),
+    close: () => Promise.all(members.map((member) => member.close())),
+  }
+}
+
 /** A member of `openReplica`, whose storage has a file for each value and each record. */
 async function ownStorage({ replica }: Release, dataDir: string, snapshots: Snapshots) {
   const path = (name: string | number) => join(dataDir, String(name))
@@ -526,6 +622,9 @@ export const directoryPrograms = {
   sharedTransactions,
   taskAttempts,
   queuedJobs,
+  pausedQueues,
+  replacedJobs,
+  replayRecords,
   ownStorage,
   migratedMachine,
   transactions,

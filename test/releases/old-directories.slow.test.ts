@@ -7,8 +7,9 @@ import * as kontiki from 'kontiki'
 import * as replica from 'kontiki/replica'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { provideDriver } from '../../scripts/sqlite/driver.ts'
+import { freePorts, waitFor } from '../harness/waiting.ts'
 import { root } from '../tidy/tree.ts'
-import { type DirectoryRecording, directoryPrograms } from './directory-programs.ts'
+import { type DirectoryRecording, directoryPrograms, openTill } from './directory-programs.ts'
 import type { Place } from './programs.ts'
 import { newPlaces } from './recordings.ts'
 
@@ -75,5 +76,33 @@ test.each(recordings.filter(([name]) => name.includes('taskAttempts, snapshot'))
       void store.every('task 3', '36500d', (slot) => ran(slot.time), { attempts: 3 })
     })
     expect(time).toEqual(new Date(0))
+  },
+)
+
+test.each(recordings.filter(([name]) => name.includes('replayRecords, log only')))(
+  '%s, and the records reveal a changed rule',
+  async (_, { files }) => {
+    const servers = (await freePorts(3)).map((port, at) => `${'abc'[at]}=127.0.0.1:${port}`).join()
+    const place = { servers, dataDir: await unpack(files), snapshots: { logEntriesMax: 1000 } }
+    const errors: unknown[] = []
+    // All members get the new rule, so they agree with each other.
+    for (const id of ['a', 'b', 'c']) {
+      const member = await openTill(kontiki, { ...place, id }, 1)
+      onTestFinished(() => member.close())
+      member.on('error', (error) => errors.push(error))
+    }
+    expect(await waitFor('a stop', () => errors[0])).toMatchObject({ code: 'REPLAY_CHANGED' })
+  },
+)
+
+test.each(recordings.filter(([name]) => name.includes('replacedJobs')))(
+  '%s, and each job runs once with its new input',
+  async (_, { files }) => {
+    await using store = await kontiki.openStore({ dataDir: await unpack(files), reserveBytes: 0 })
+    const queue = store.queue('queue 3')
+    const inputs: unknown[] = []
+    void queue.work((input) => inputs.push(input))
+    for (const id of ['running', 'waiting', 'delayed']) await queue.get(id, { wait: '1m' })
+    expect(inputs).toEqual(['new', 'new', 'new'])
   },
 )
