@@ -107,6 +107,7 @@ test('the program uses each public member of the store, of machines and of datab
       'Election',
       'Leadership',
       'Slot',
+      'Queue',
       'KontikiServer',
       'Client',
       'DiskCalls',

@@ -1,6 +1,6 @@
 /** The cases for the calls that control a job queue. */
 import type { Store } from 'kontiki'
-import { aborted, fail, inTurn, LackingCall, request } from './observation.ts'
+import { aborted, fail, inTurn, LackingCall, request, tracked } from './observation.ts'
 import type { Cases } from './placements.ts'
 
 const wait = { wait: '1m' }
@@ -8,7 +8,7 @@ const wait = { wait: '1m' }
 function controlledQueue(store: Store, key: string) {
   const queue = store.queue(key)
   if (typeof queue.pause !== 'function') throw new LackingCall()
-  return queue
+  return tracked('Queue', queue)
 }
 
 export const queueCases: Cases<Store> = {
@@ -22,6 +22,22 @@ export const queueCases: Cases<Store> = {
       async () => (await queue.get('a'))?.input,
       () => queue.clear('waiting'),
       () => queue.clear('running' as never),
+    )
+  },
+  'jobs, cancel and retry'(store, key) {
+    const queue = controlledQueue(store, key)
+    const waitingIds = async () => {
+      const ids: string[] = []
+      for await (const { id } of queue.jobs('waiting')) ids.push(id)
+      return ids
+    }
+    return inTurn(
+      () => queue.add(1, { id: 'a' }),
+      waitingIds,
+      () => queue.retry('a'),
+      () => queue.cancel('a'),
+      () => queue.cancel('missing'),
+      waitingIds,
     )
   },
   async 'RetryLater, pause, retryAll and resume'(store, key, { RetryLater }) {
