@@ -17,11 +17,15 @@ export class StoreHistory {
     this.#states.reverse()
   }
 
+  get #firstRevision(): number {
+    return (this.#states[0] as StoreState).revision
+  }
+
   get last(): StoreState {
     return this.#states.at(-1) as StoreState
   }
 
-  /** The changes of each revision, from revision 2 on. */
+  /** The changes of each revision after the first. */
   get revisions(): readonly (readonly KeyValue[])[] {
     return this.#states.slice(1).map(({ changes }) => changes)
   }
@@ -29,7 +33,7 @@ export class StoreHistory {
   /** Appends a state and its missing predecessors. It replaces a state with the same revision. */
   add(state: StoreState): void {
     if (state.before !== null && state.before.revision > this.last.revision) this.add(state.before)
-    this.#states[state.revision - emptyStore.revision] = state
+    this.#states[state.revision - this.#firstRevision] = state
   }
 
   /** Adds the next revision, which has these changes. */
@@ -45,7 +49,7 @@ export class StoreHistory {
 
   /** Returns the state of the store at a revision; undefined if the history lacks that revision. */
   at(revision: number): StoreState | undefined {
-    return this.#states[revision - emptyStore.revision]
+    return this.#states[revision - this.#firstRevision]
   }
 }
 
@@ -129,7 +133,6 @@ export class WatchCheck {
 /**
  * Groups adjacent changes that have the same revision.
  *
- * @internal
  */
 export function byRevision(changes: readonly KeyValue[]): (readonly [number, KeyValue[]])[] {
   const groups: [number, KeyValue[]][] = []

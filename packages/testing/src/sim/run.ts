@@ -1,7 +1,8 @@
 /**
  * Runs one seed: a safety phase in which everything may fail, then the liveness phase of
- * liveness.ts. Some seeds also simulate whole servers (hosts/world.ts). A run depends only on the
- * seed and the overrides. This file also sums up many runs, and checks the clients' history.
+ * liveness.ts. Some seeds also simulate whole servers (hosts/world.ts), or an old cluster
+ * (old-cluster.ts). A run depends only on the seed and the overrides. This file also sums up many
+ * runs, and checks the clients' history.
  */
 import type { Milliseconds } from 'kontiki/internal/raft'
 import {
@@ -18,6 +19,7 @@ import { createHostWorld } from './host-runs.ts'
 import type { HostWorld } from './hosts/world.ts'
 import { drawLimits, withLimits } from './limits.ts'
 import { runLiveness } from './liveness.ts'
+import { createOldCluster } from './old-cluster.ts'
 import { drawOptions, type Overrides } from './swarm.ts'
 import { type Mark, Marks, markNames } from './trace/coverage.ts'
 import type { TraceEvent } from './trace/trace.ts'
@@ -87,7 +89,33 @@ export function runSeed(
 ): RunResult {
   // The caller's function may use a real member, which must have the real limits.
   const outside = sink && ((event: TraceEvent) => withLimits(null, () => sink(event)))
-  return withLimits(drawLimits(seed), () => runWorlds(seed, overrides, outside))
+  return withLimits(drawLimits(seed), () => {
+    const result = runWorlds(seed, overrides, outside)
+    if (result.failure !== null || !includesOldCluster(seed, overrides)) return result
+    const old = runOldCluster(seed, overrides, outside)
+    const { failure, options } = old
+    const sums = { clusterMs: result.clusterMs + old.now, events: result.events + old.events }
+    return { ...result, ...sums, ...(failure && { failure, options, world: old }) }
+  })
+}
+
+/** Runs both phases on a cluster whose counters begin just below 2^31 or 2^32. */
+export function runOldCluster(...given: Parameters<typeof createOldCluster>): World {
+  const world = createOldCluster(...given)
+  runPhases(world, new RaftNemesis(world, faultNamed))
+  return world
+}
+
+function includesOldCluster(seed: number, overrides: Overrides): boolean {
+  return seed % 3 === 2 && isLeftToSeed(overrides)
+}
+
+/** Whether the overrides let the seed select the additional simulations. */
+function isLeftToSeed(overrides: Overrides): boolean {
+  const { foreign, faults, workload } = overrides
+  return (
+    [foreign, faults, workload].every((given) => given == null) && !skipsCoreSimulation(overrides)
+  )
 }
 
 function runWorlds(...[seed, overrides, sink]: Required<Parameters<typeof runSeed>>): RunResult {
@@ -157,11 +185,10 @@ function skipsCoreSimulation(overrides: Overrides): boolean {
 }
 
 function includesHostRun(kind: HostRunKind, seed: number, overrides: Overrides): boolean {
-  const { foreign, faults, workload, members } = overrides
-  const isPlain = [foreign, faults, workload].every((given) => given == null)
+  const { members } = overrides
   // `members: false` also leaves out the simulation of an on-disk state machine.
   const given = overrides[kind] ?? (kind === 'onDisk' && members === false ? false : null)
-  return given ?? (isPlain && !skipsCoreSimulation(overrides) && isDefaultSeedFor[kind](seed))
+  return given ?? (isLeftToSeed(overrides) && isDefaultSeedFor[kind](seed))
 }
 
 /** Sends the clients' proposals until the safety phase ends. */

@@ -71,8 +71,12 @@ export function tellStory(result: RunResult, commit: string | null): string {
 }
 
 function clusterLines({ options, world }: RunResult): string[] {
+  const first = world.firstCounters
   return [
     ...worldLines(options).map((line) => `  ${line}`),
+    ...(first
+      ? [`  began at index ${first.index}, term ${first.term}, revision ${first.revision}`]
+      : []),
     '',
     ...world.servers.map((server) => `  ${serverLine(server)}`),
     '',

@@ -60,6 +60,8 @@ export interface CheckersOptions {
   readonly mayForge?: boolean
   /** The first configuration. By default all servers vote. */
   readonly initialConfiguration?: Configuration
+  /** The last entry of the snapshot with which the cluster begins, if it has one. */
+  readonly start?: Entry | undefined
 }
 
 interface TrackedServer {
@@ -77,11 +79,11 @@ export class Checkers {
   readonly #initialConfiguration: Configuration
   readonly #knownEntries = new KnownEntries()
   readonly #votes = new VoteLedger()
-  readonly #stateMachineSafety = new StateMachineSafety()
-  readonly ledger: CommittedLedger = new CommittedLedger()
+  readonly #stateMachineSafety: StateMachineSafety
+  readonly ledger: CommittedLedger
   readonly appended: AppendedConfigurations = new AppendedConfigurations()
   readonly elections: ElectionSafety = new ElectionSafety()
-  readonly #completeness = new LeaderCompleteness(this.#knownEntries, this.ledger, this.elections)
+  readonly #completeness: LeaderCompleteness
   readonly #diskOf = (id: ServerId, incarnation: number | null): DurabilityTracker => {
     const { disk, pastDisks } = this.#trackedServer(id)
     return pastDisks.get(incarnation ?? 0) ?? disk
@@ -97,6 +99,9 @@ export class Checkers {
   /** `views` lists every server of the cluster, running or not. */
   constructor(views: readonly CheckedServer[], options: CheckersOptions = {}) {
     this.#options = options
+    this.#stateMachineSafety = new StateMachineSafety(options.start)
+    this.ledger = new CommittedLedger(options.start)
+    this.#completeness = new LeaderCompleteness(this.#knownEntries, this.ledger, this.elections)
     this.#initialConfiguration =
       options.initialConfiguration ?? configurationOf(views.map(({ id }) => id))
     for (const view of views) {
@@ -222,7 +227,7 @@ export class Checkers {
     const tracked = this.#trackedServer(id)
     const { state } = tracked.view
     if (tracked.seen.state !== state) {
-      tracked.seen = new CheckedState(id, state)
+      tracked.seen = new CheckedState(id, state, this.ledger.offset)
       tracked.configurations = new ConfigurationTracker(id, this.#initialConfiguration)
     }
     return tracked.seen
@@ -263,7 +268,8 @@ export class Checkers {
   /** Checks the entries committed since the last check. */
   #checkNewCommits(seen: CheckedState, state: RaftState, log: LogView): void {
     let last: Entry | null = null
-    for (let index = seen.commitIndex + 1; index <= state.commitIndex; index++) {
+    const checkedTo = Math.max(seen.commitIndex, this.ledger.offset)
+    for (let index = checkedTo + 1; index <= state.commitIndex; index++) {
       const entry = log.entryAt(index)
       if (this.ledger.commit(seen.id, entry, state.currentTerm)) last = entry
     }

@@ -24,7 +24,7 @@ export class DurabilityTracker {
   /** The last entry covered by a durable snapshot that the storage has acknowledged. */
   snapshotIndex: LogIndex = 0
   readonly #committedLedger: CommittedLedger
-  /** All entries from index 1 on, including those that a snapshot covers. */
+  /** All entries after the ledger's offset, including those that a snapshot covers. */
   #entries: Entry[] = []
   /** The votes that have been durable on this disk: the candidate for each term. */
   readonly #votes = new Map<Term, ServerId>()
@@ -73,7 +73,7 @@ export class DurabilityTracker {
   /** Whether the disk holds this entry, or held it during this event. */
   holds(index: LogIndex, term: Term): boolean {
     if (index === 0) return true
-    if (this.#entries[index - 1]?.term === term) return true
+    if (this.#entries[this.#positionOf(index)]?.term === term) return true
     return this.#truncatedInThisEvent.some((entry) => entry.index === index && entry.term === term)
   }
 
@@ -160,6 +160,10 @@ export class DurabilityTracker {
     return wrong
   }
 
+  #positionOf(index: LogIndex): number {
+    return index - this.#committedLedger.offset - 1
+  }
+
   #recordSave(batch: SaveBatch): void {
     const { currentTerm, votedFor } = batch
     if (currentTerm < this.currentTerm) {
@@ -179,7 +183,8 @@ export class DurabilityTracker {
     this.currentTerm = currentTerm
     this.votedFor = votedFor
     const truncate = (from: LogIndex): void => {
-      for (const entry of this.#entries.splice(from - 1)) this.#truncatedInThisEvent.push(entry)
+      for (const entry of this.#entries.splice(Math.max(0, this.#positionOf(from))))
+        this.#truncatedInThisEvent.push(entry)
     }
     if (batch.snapshot != null) {
       truncate(1)
@@ -187,7 +192,7 @@ export class DurabilityTracker {
     }
     if (batch.truncateFrom !== null) truncate(batch.truncateFrom)
     for (const entry of batch.entries) {
-      const last = this.#entries.length
+      const last = this.#committedLedger.offset + this.#entries.length
       const gap = entry.index !== last + 1 && `saves entry ${entry.index} after entry ${last}`
       verify('durable data is kept', gap && `${this.id} ${gap}`)
       this.#entries.push(entry)
@@ -195,7 +200,7 @@ export class DurabilityTracker {
   }
 
   #appendSnapshotEntries(lastIndex: LogIndex): void {
-    for (let index = 1; index <= lastIndex; index++) {
+    for (let index = this.#committedLedger.offset + 1; index <= lastIndex; index++) {
       this.#entries.push(this.#committedLedger.at(index).entry)
     }
     this.snapshotIndex = Math.max(this.snapshotIndex, lastIndex)
@@ -223,10 +228,11 @@ export class DurabilityTracker {
       requireCommitted(this.id, covered, snapshot.lastTerm, this.#committedLedger)
     }
     // If the snapshot is later than the log, or conflicts with it, it replaces the whole log.
-    const isLater = snapshot !== null && this.#entries[covered - 1]?.term !== snapshot.lastTerm
+    const isLater =
+      snapshot !== null && this.#entries[this.#positionOf(covered)]?.term !== snapshot.lastTerm
     const wrong = this.#describeTermOrVoteMismatch(recovered, isLater ? snapshot.lastTerm : 0)
     if (wrong !== null) return wrong
-    const rest = isLater ? [] : this.#entries.slice(covered)
+    const rest = isLater ? [] : this.#entries.filter(({ index }) => index > covered)
     if (entries.length !== rest.length) {
       const where = covered === 0 ? '' : ` after ${covered}`
       return `${rest.length} entries${where} were durable, but ${entries.length} were recovered`

@@ -162,8 +162,14 @@ interface AppliedState {
 }
 
 export class StateMachineSafety {
-  /** For each log index from 1, what the first server to reach that index has applied. */
-  readonly #firstApplications: AppliedEntry[] = []
+  /** For each log index, what the first server to reach that index has applied. */
+  readonly #firstApplications = new Map<LogIndex, AppliedEntry>()
+
+  /** `start` is the last entry of the snapshot with which the cluster begins, if it has one. */
+  constructor(start?: Entry) {
+    if (start === undefined) return
+    this.#firstApplications.set(start.index, { entry: start, by: 'the start', machineDigest: null })
+  }
 
   /** Checks an applied entry. `state` belongs to the server's running process and is updated. */
   applied(
@@ -176,9 +182,10 @@ export class StateMachineSafety {
     if (!isNext)
       throw stateError(`${id} applies ${entryLabel(entry)} after entry ${state.lastApplied}`)
     state.lastApplied = entry.index
-    const first = this.#firstApplications[entry.index - 1]
+    const first = this.#firstApplications.get(entry.index)
     checking('state machine safety', first !== undefined)
-    if (first === undefined) this.#firstApplications.push({ entry, by: id, machineDigest })
+    if (first === undefined)
+      this.#firstApplications.set(entry.index, { entry, by: id, machineDigest })
     else if (!isSameEntry(first.entry, entry)) {
       const contents = first.entry.term === entry.term ? ' with other contents' : ''
       const other = entryLabel(first.entry) + contents
@@ -194,7 +201,7 @@ export class StateMachineSafety {
    * entry.
    */
   restored(id: ServerId, state: AppliedState, index: LogIndex, machineDigest: number | null): void {
-    const first = this.#firstApplications[index - 1]
+    const first = this.#firstApplications.get(index)
     if (first === undefined || index < state.lastApplied) {
       const what = `${id} restores the state after entry ${index}`
       throw stateError(`${what}, but has applied ${state.lastApplied}`)
@@ -258,11 +265,11 @@ export class LogWithDroppedEntries implements LogView {
   }
 
   has(index: LogIndex): boolean {
-    return index >= 1 && index <= this.lastIndex
+    return index > this.#committedLedger.offset && index <= this.lastIndex
   }
 
   termAt(index: LogIndex): Term {
-    return index === 0 ? 0 : this.entryAt(index).term
+    return index <= this.#committedLedger.offset ? 0 : this.entryAt(index).term
   }
 
   entryAt(index: LogIndex): Entry {
@@ -321,17 +328,20 @@ interface KnownEntry {
 
 export class KnownEntries {
   /** For each index, the entries seen there. */
-  readonly #entries: KnownEntry[][] = []
+  readonly #entries = new Map<LogIndex, KnownEntry[]>()
 
   get(index: LogIndex, term: Term): KnownEntry | null {
-    return this.#entries[index]?.find(({ entry }) => entry.term === term) ?? null
+    return this.#entries.get(index)?.find(({ entry }) => entry.term === term) ?? null
   }
 
   /** Records an entry. Throws if it contradicts the first record with its index and term. */
   see(id: string, entry: Entry, prevTerm: Term): void {
     const known = this.get(entry.index, entry.term)
     if (known === null) {
-      this.#entries[entry.index] = [{ entry, prevTerm }, ...(this.#entries[entry.index] ?? [])]
+      this.#entries.set(entry.index, [
+        { entry, prevTerm },
+        ...(this.#entries.get(entry.index) ?? []),
+      ])
       return
     }
     const isSame = isSameEntry(known.entry, entry)
@@ -392,8 +402,11 @@ export class CheckedState {
   #epoch = 0
   /** The log at the last check. It shares its entry objects with the server's log. */
   readonly #log: Entry[] = []
+  readonly #offset: LogIndex
 
-  constructor(id: ServerId, state: RaftState | null = null) {
+  /** `offset` is that of the {@link CommittedLedger}. */
+  constructor(id: ServerId, state: RaftState | null = null, offset: LogIndex = 0) {
+    this.#offset = offset
     this.id = id
     this.state = state
   }
@@ -405,17 +418,20 @@ export class CheckedState {
    */
   diffLog(log: LogView, coveredIndex: LogIndex = 0): LogChange | null {
     const before = this.#log
-    if (log.epoch === this.#epoch && log.lastIndex === before.length) return null
+    const offset = this.#offset
+    const length = Math.max(0, log.lastIndex - offset)
+    if (log.epoch === this.#epoch && length === before.length) return null
     this.#epoch = log.epoch
     // Find the common prefix by searching backwards, since only a suffix can have changed.
-    let from = Math.min(before.length, log.lastIndex)
+    let from = Math.min(before.length, length)
     for (; from > 0; from--) {
-      const [old, now] = [before[from - 1] as Entry, log.entryAt(from)]
+      const [old, now] = [before[from - 1] as Entry, log.entryAt(offset + from)]
       if (old === now || (now.index <= coveredIndex && old.term === now.term)) break
     }
     const removed = before.splice(from)
-    for (let index = from + 1; index <= log.lastIndex; index++) before.push(log.entryAt(index))
-    return { from: from + 1, removed }
+    for (let index = offset + from + 1; index <= log.lastIndex; index++)
+      before.push(log.entryAt(index))
+    return { from: offset + from + 1, removed }
   }
 }
 
@@ -429,21 +445,29 @@ export interface Committed {
 }
 
 export class CommittedLedger {
+  /** The number of entries that precede all records of the checkers; 0 for a new cluster. */
+  readonly offset: LogIndex
   readonly #committedEntries: Committed[] = []
 
+  /** `start` is the last entry of the snapshot with which the cluster begins, if it has one. */
+  constructor(start?: Entry) {
+    this.offset = start === undefined ? 0 : start.index - 1
+    if (start !== undefined) this.#committedEntries.push({ entry: start, commitTerm: start.term })
+  }
+
   get lastIndex(): LogIndex {
-    return this.#committedEntries.length
+    return this.offset + this.#committedEntries.length
   }
 
   at(index: LogIndex): Committed {
-    return this.#committedEntries[index - 1] as Committed
+    return this.#committedEntries[index - this.offset - 1] as Committed
   }
 
   /**
    * Records that `id` considers `entry` committed. Returns whether it is the first server to do so.
    */
   commit(id: ServerId, entry: Entry, commitTerm: Term): boolean {
-    if (entry.index > this.#committedEntries.length) {
+    if (entry.index > this.lastIndex) {
       this.#committedEntries.push({ entry, commitTerm })
       return true
     }
@@ -463,7 +487,8 @@ export class CommittedLedger {
    * relies on commit terms never decreasing along the log.
    */
   lastIndexCommittedBefore(term: Term): LogIndex {
-    return this.#committedEntries.findLastIndex(({ commitTerm }) => commitTerm < term) + 1
+    const position = this.#committedEntries.findLastIndex(({ commitTerm }) => commitTerm < term)
+    return position < 0 ? 0 : this.offset + position + 1
   }
 
   /**
@@ -476,7 +501,7 @@ export class CommittedLedger {
    * if it has received only a part of the old leader's log.
    */
   removed(id: ServerId, entry: Entry, log: LogView, from: LogIndex): void {
-    if (!checking('truncation', entry.index <= this.#committedEntries.length)) return
+    if (!checking('truncation', entry.index <= this.lastIndex)) return
     const { entry: committed, commitTerm } = this.at(entry.index)
     if (committed.term !== entry.term || log.matches(entry.index, entry.term)) return
     const replacedTo = Math.min(entry.index, log.lastIndex)

@@ -26,6 +26,7 @@ import {
   executeInModel,
   requestText,
   StoreHistory,
+  type StoreState,
 } from '../../linearizability/index.ts'
 import { type Rule, verify } from './rules.ts'
 import type { World } from './world.ts'
@@ -69,10 +70,10 @@ export interface ClientRead {
  */
 export class SerialOracle {
   /** The store after each revision. */
-  readonly history: StoreHistory = new StoreHistory()
+  readonly history: StoreHistory
   readonly #writes: Write[] = []
   /** The state of the store after each entry that changed it. */
-  readonly #states = [{ index: 0, state: emptyStore }]
+  readonly #states: { index: LogIndex; state: StoreState }[]
   /** The queries that a server has begun in the middle of an entry, each after that index. */
   readonly #overlaps = new Set<string>()
   readonly #leases: LeaseExpiryCheck
@@ -81,6 +82,14 @@ export class SerialOracle {
   highestAcknowledgedIndex: LogIndex = 0
 
   constructor(leases: LeaseExpiryCheck, world: World) {
+    const counters = world.firstCounters
+    const revisions = counters && {
+      revision: counters.revision,
+      compactRevision: counters.revision,
+    }
+    const first = { ...emptyStore, ...revisions }
+    this.history = new StoreHistory(first)
+    this.#states = [{ index: counters?.index ?? 0, state: first }]
     this.#leases = leases
     this.#world = world
   }

@@ -67,7 +67,7 @@ export class Clients {
   readonly #options: ClientsOptions
   readonly #random: Random
   /** The outcome of each entry on the first server that has applied it. */
-  readonly #outcomes: string[] = []
+  readonly #outcomes = new Map<number, string>()
   readonly #history = new HistoryRecorder()
   readonly observer: ServiceObserver
   /** The running servers, by their ids. */
@@ -116,10 +116,11 @@ export class Clients {
     const { state, readChecks } = owner
     readChecks.received(message)
     if (state?.role.kind !== 'leader' || message.term <= state.currentTerm) return
-    const { now, options, events } = this.#world
+    const { now, options, events, firstCounters } = this.#world
     if (message.kind === 'preVoteRequest' || now >= options.safetyMs) return
     // No client has this session, so the entry has no effect.
-    if (this.#random.chance(0.5)) this.ask(owner, clientRequest(1, 2 ** 31, events, 1, noBytes))
+    const clientId = firstCounters === undefined ? 2 ** 31 : 1
+    if (this.#random.chance(0.5)) this.ask(owner, clientRequest(1, clientId, events, 1, noBytes))
   }
 
   /** Passes a request to a running server, and checks its response. */
@@ -185,9 +186,9 @@ export class Clients {
   applied(owner: SimServer, entry: Entry, outcome: Outcome): void {
     const response = outcome.kind === 'applied' ? crc32(outcome.response, 0) : undefined
     const text = JSON.stringify({ ...outcome, response }, outcomeFields)
-    const first = this.#outcomes[entry.index - 1]
+    const first = this.#outcomes.get(entry.index)
     if (first === undefined) {
-      this.#outcomes.push(text)
+      this.#outcomes.set(entry.index, text)
       this.observer.applied(entry, outcome)
       this.promptReads?.applied(owner, entry)
       return
@@ -231,6 +232,8 @@ export class Clients {
 
   /** Checks the whole history of all clients. */
   check(): void {
+    // The checker's model begins at revision 1. The oracle has checked each answer in any case.
+    if (this.#world.firstCounters !== undefined) return
     this.#history.check(this.#world, this.oracle.history)
   }
 

@@ -22,6 +22,13 @@ export interface FaultTiming {
   readonly forMs: Milliseconds
 }
 
+/** The counters with which an old cluster begins; see ../old-cluster.ts. */
+export interface Counters {
+  readonly index: number
+  readonly term: number
+  readonly revision: number
+}
+
 export interface RunOptions {
   readonly servers: number
   /**

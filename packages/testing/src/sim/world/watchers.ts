@@ -68,7 +68,7 @@ function watchLocally(watcher: Watcher): void {
     withoutPuts: random.chance(0.1),
     withoutDeletions: random.chance(0.1),
   }
-  const check = new WatchCheck(request, history, random.pick([1, 2, 20]))
+  const check = new WatchCheck(request, history, history.last.revision + random.pick([0, 1, 19]))
   const local = { ...watcher, request, check, processingMs }
   const begin = (): void => {
     const active = [...hosts.values()].filter(({ owner }) => owner.isActive)
@@ -123,7 +123,8 @@ function connect(watcher: LocalWatcher, { owner, process, machine }: StoreHost):
   }
   let watch = open()
   world.trace.add('client', -1, `watches ${owner.id} from revision ${check.nextRevision} on`, name)
-  if (check.nextRevision > 2) world.marks.hit('watch continued on a server')
+  const firstRevision = world.firstCounters?.revision ?? 1
+  if (check.nextRevision > firstRevision + 1) world.marks.hit('watch continued on a server')
   scheduleRead()
   return () => {
     isConnected = false
@@ -137,7 +138,7 @@ function connect(watcher: LocalWatcher, { owner, process, machine }: StoreHost):
 function watchRemotely({ world, name, history, random }: Watcher): void {
   const timeoutMs = world.options.raft.electionTimeoutMaxMs as Milliseconds
   const keys = drawKeys(random)
-  const check = new WatchCheck({ ...defaultWatch, keys }, history, 2)
+  const check = new WatchCheck({ ...defaultWatch, keys }, history, history.last.revision + 1)
   const problemIn = (result: StoreResult | null): string | null => {
     if (result?.kind === 'error' && result.code === 'compacted') {
       const { compactRevision, revision } = history.last

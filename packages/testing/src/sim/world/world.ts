@@ -3,12 +3,14 @@
  * each server. It forwards the servers' messages and reports, and stops at the first failure.
  */
 import { assert } from 'kontiki/internal/base/assert.js'
+import { noBytes } from 'kontiki/internal/base/bytes.js'
 import { Random } from 'kontiki/internal/base/random.js'
 import {
   type Answer,
   type Configuration,
   describeNotice,
   emptyConfiguration,
+  entry,
   isVoter,
   type Message,
   type Milliseconds,
@@ -28,13 +30,15 @@ import { CheckedSimulation, failureOf } from './failure.ts'
 import { Identities, initialConfigurationOf } from './identities.ts'
 import { SimServer } from './machine.ts'
 import { TrafficObserver } from './observers.ts'
-import type { RunOptions } from './options.ts'
+import type { Counters, RunOptions } from './options.ts'
 import type { ServerProcess } from './process.ts'
 import { verify } from './rules.ts'
 import { Workload } from './workload.ts'
 
 export class World extends CheckedSimulation {
   readonly options: RunOptions
+  /** Undefined for a new cluster. */
+  readonly firstCounters: Counters | undefined
   readonly random: Random
   readonly serverIds: readonly ServerId[]
   readonly servers: readonly SimServer[]
@@ -62,8 +66,10 @@ export class World extends CheckedSimulation {
     seed: number,
     draw: (random: Random) => RunOptions,
     sink: ((event: TraceEvent) => void) | null,
+    firstCounters?: Counters,
   ) {
     super()
+    this.firstCounters = firstCounters
     this.random = new Random(seed)
     this.options = draw(this.random.fork('options'))
     const { servers, foreign, founders, network, workload } = this.options
@@ -92,6 +98,7 @@ export class World extends CheckedSimulation {
     this.checkers = new Checkers(this.servers, {
       logCut: (id, from) => this.serverNamed(id).life?.cut(from),
       initialConfiguration: this.#initialConfiguration,
+      start: firstCounters && entry(firstCounters.index, firstCounters.term, 'noop', noBytes),
     })
   }
 
