@@ -11,7 +11,8 @@ const calls = {
   inserts: ({ machines: { db } }) => db.run(insert, ['/']),
   'writes with a trial': ({ machines: { db } }) =>
     db.run(
-      "UPDATE products SET views = views + 1 WHERE id IN (SELECT id FROM products WHERE name LIKE 'r%')",
+      `UPDATE products SET views = views + 1
+        WHERE id IN (SELECT id FROM products WHERE name LIKE 'r%')`,
     ),
   async transactions({ machines: { db } }) {
     // Unlike `transaction`, `begin` reports a conflict, which any concurrent write causes here.

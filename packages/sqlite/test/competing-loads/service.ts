@@ -1,4 +1,4 @@
-/** The instances of a service in simulated time. Each embeds a member, 2 ms away from the others. */
+/** The instances of a service in simulated time. Each embeds a member, 2 ms from the others. */
 import { defineMachine, jsonCodec } from 'kontiki'
 import { Random } from 'kontiki/internal/base/random.js'
 import { firstQuotaBytes, type StoreMachine } from 'kontiki/internal/store'

@@ -1,6 +1,6 @@
 /**
  * No kind of call starves another. Each row runs some loads together, in simulated time, in which
- * computing takes no time. `FIGURES=1` prints the measurements, and `SEED=2` varies them.
+ * computing takes no time. `--reporter=verbose` shows the measurements, and `SEED=2` varies them.
  */
 import { beforeAll, expect, test } from 'vitest'
 import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
@@ -72,7 +72,7 @@ function nameOf({ kind, arrivals }: Load): string {
 beforeAll(provideDriver, 900_000)
 
 for (const [size, ...loads] of rows) {
-  test(`${size} instances: ${loads.map(nameOf).join(', beside ')}`, async () => {
+  test(`${size} instances: ${loads.map(nameOf).join(', beside ')}`, async ({ annotate }) => {
     const service = await openService(size)
     const ratesAlone = new Map<Kind, number>()
     for (const { kind, arrivals, shareMin } of loads) {
@@ -83,10 +83,11 @@ for (const [size, ...loads] of rows) {
     const togetherMs = loads.every(({ arrivals }) => arrivals === 'loop')
       ? loopsMs
       : randomArrivalsMs
+    const report: string[] = []
     const check = async ({ kind, arrivals, shareMin, p99MsMax }: Load): Promise<void> => {
       const figures = await measure(service, kind, arrivals, togetherMs)
       const alone = ratesAlone.get(kind)
-      if (process.env.FIGURES) console.log(kind, JSON.stringify({ alone, ...figures }))
+      report.push(`${kind}: ${JSON.stringify({ alone, ...figures })}`)
       if (p99MsMax) expect.soft(figures.p99Ms, `p99 of ${kind}`).toBeLessThan(p99MsMax)
       if (shareMin === undefined) return
       expect(alone).toBeGreaterThan(0)
@@ -95,5 +96,6 @@ for (const [size, ...loads] of rows) {
         .toBeGreaterThanOrEqual(shareMin)
     }
     await Promise.all(loads.map(check))
+    await annotate(report.join('\n'))
   }, 180_000)
 }

@@ -53,7 +53,7 @@ test('the lock passes at once to the waiting writes, and then to each transactio
   expect(await texts()).toBe('holder,a,a2,b,first,second')
 })
 
-test('writes with a trial, and those behind them, run between the same two transactions', async () => {
+test('writes with a trial, and those behind them, share one grant of the lock', async () => {
   const { copy, clock, client, member, texts } = await open()
   const tx = await client.begin(endless)
   const tried = "INSERT INTO t SELECT ? WHERE 'a' LIKE 'a'"
