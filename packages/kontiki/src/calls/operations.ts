@@ -134,6 +134,9 @@ export interface ByteClient {
   query(query: Uint8Array, settings?: QuerySettings): Promise<Uint8Array>
 }
 
+/** The settings for a member's maintenance, which must not wait behind its program's commands. */
+export const urgentSettings: ProposeSettings = {}
+
 const noSettings = {}
 const consistencies: readonly unknown[] = ['linearizable', 'lease', 'stale']
 
@@ -171,7 +174,8 @@ export class PortableOperations<Command, Query, Result, Answer> {
       const { timeoutMs, signal, session = this.#defaultOptions.session } = known
       checkSwitch('session', session)
       if (timeoutMs !== undefined) checkTime('timeoutMs', timeoutMs)
-      const options = timeoutMs === undefined ? { session } : { session, timeoutMs }
+      const isUrgent = settings === urgentSettings
+      const options = timeoutMs === undefined ? { session, isUrgent } : { session, timeoutMs }
       const start = (done: (result: RequestResult) => void): Cancel => {
         return this.#core.request(bytes, options, done)
       }

@@ -60,6 +60,8 @@ export interface RequestOptions extends OperationOptions {
    * response is lost.
    */
   readonly session?: boolean
+  /** @internal Sends the command ahead of those that wait for the congestion window. */
+  readonly isUrgent?: boolean
 }
 
 export interface QueryOptions extends OperationOptions {
@@ -179,6 +181,7 @@ export class ClientCore implements OperationOwner {
       timeoutMs,
       done,
     )
+    operation.isUrgent = options.isUrgent === true
     return this.#begin(operation)
   }
 
@@ -249,7 +252,7 @@ export class ClientCore implements OperationOwner {
       // `DISK_FULL` invites a repetition, which is wrong if the command may still commit.
       const code = kind === 'command' && outcome === 'notApplied' ? 'DISK_FULL' : 'TIMEOUT'
       this.#fail(operation, code, `${problem}: ${spaceRefusal}`)
-    } else if (this.#sender.commands.isHeldByOverload(operation)) {
+    } else if (this.#sender.commands.giveUp(operation, now)) {
       this.#fail(operation, 'TIMEOUT', `${problem}: ${overloadCause}`)
       this.#warnOfOverload(now)
     } else this.#fail(operation, 'TIMEOUT', problem)
@@ -263,7 +266,10 @@ export class ClientCore implements OperationOwner {
 
   abort(operation: ClientOperation): void {
     if (operation.isSettled) return
+    const now = this.#clock.now()
+    const isOverloaded = this.#sender.commands.giveUp(operation, now)
     this.#fail(operation, 'ABORTED', `${operation.title} was aborted`)
+    if (isOverloaded) this.#warnOfOverload(now)
   }
 
   #create(

@@ -6,14 +6,9 @@
 import type { Clock } from '../ports/index.ts'
 import type { Milliseconds } from '../raft/index.ts'
 import { CongestionWindow } from './congestion-window.ts'
+import { LoadShedding } from './load-shedding.ts'
 import { type ClientOperation, OperationList } from './operation.ts'
 import type { ClientOptions } from './options.ts'
-
-/** A command needs this many times the expected latency before its deadline, as latencies vary. */
-const latencyMargin = 1.5
-
-/** A command is skipped only if it has less than this share of the newest command's time left. */
-const skippedShareMax = 0.6
 
 interface CommandQueueParts {
   readonly clock: Clock
@@ -28,6 +23,7 @@ export class CommandQueue {
   readonly skipped: OperationList = new OperationList()
   readonly #parts: CommandQueueParts
   readonly #window: CongestionWindow
+  readonly #shedding = new LoadShedding()
   #isSendScheduled = false
 
   constructor(parts: CommandQueueParts) {
@@ -42,20 +38,32 @@ export class CommandQueue {
 
   /** Sends a new command, or lets it wait. */
   add(command: ClientOperation): void {
-    if (this.waiting.size === 0 && this.#window.isOpen) this.#send(command, command.startedAt)
-    else this.waiting.add(command)
+    if (this.waiting.size > 0 || !this.#window.isOpen) {
+      this.waiting.add(command)
+      return
+    }
+    this.#shedding.end()
+    this.#send(command, command.startedAt)
   }
 
-  /** Whether a command is still unsent although the cluster keeps answering other commands. */
-  isHeldByOverload(command: ClientOperation): boolean {
-    const isUnsent = command.list === this.waiting || command.list === this.skipped
-    return isUnsent && this.#window.answeredAt > (command.startedAt + command.deadline) / 2
+  /**
+   * Records that an operation is about to time out, or to be aborted. Returns true if it is a
+   * command that an overload has kept unsent: the cluster was answering others while it waited.
+   */
+  giveUp(operation: ClientOperation, now: Milliseconds): boolean {
+    const { list, flight, startedAt, deadline } = operation
+    if (list === this.waiting || (flight !== null && this.waiting.size > 0)) {
+      this.#shedding.givenUp(operation, now)
+    }
+    const isUnsent = list === this.skipped || (list === this.waiting && now >= deadline)
+    return isUnsent && this.#window.answeredAt > (startedAt + now) / 2
   }
 
   /** Handles the answer to a command that has reached the state machine. */
   applied(command: ClientOperation, backlogMs: Milliseconds, now: Milliseconds): void {
     if (command.flight === null) return
     this.#window.measure(command.flight, backlogMs, now)
+    this.#shedding.answered()
     this.release(command)
   }
 
@@ -78,12 +86,11 @@ export class CommandQueue {
 
   /**
    * Sends the waiting commands of a client that closes, because a program may have left them
-   * without awaiting them. Commands that have waited for longer show an overload, and stay unsent.
+   * without awaiting them. In an overload they stay unsent, so that a deploy does not add to it.
    */
   flush(): void {
-    const { clock, options } = this.#parts
-    const now = clock.now()
-    if (now - (this.waiting.first?.startedAt ?? now) > options.closeTimeoutMs) return
+    if (this.#shedding.isActive) return
+    const now = this.#parts.clock.now()
     while (this.waiting.first !== null) this.#send(this.waiting.first, now)
   }
 
@@ -101,25 +108,17 @@ export class CommandQueue {
     const now = this.#parts.clock.now()
     while (this.waiting.first !== null && this.#window.isOpen) {
       const command = this.waiting.first
-      if (this.#isTooLate(command, now)) this.skipped.add(command)
+      const newest = this.waiting.last ?? command
+      const isShed = this.#shedding.tryToShed(command, newest, this.#window.expectedLatencyMs, now)
+      if (isShed || command.deadline <= now) this.skipped.add(command)
       else this.#send(command, now)
     }
   }
 
-  /**
-   * Whether a command would probably time out in the log, and take the place of one that could
-   * succeed. In a lasting overload, each command would otherwise be sent just before its deadline.
-   */
-  #isTooLate({ deadline }: ClientOperation, now: Milliseconds): boolean {
-    if (deadline <= now) return true
-    const neededMs = latencyMargin * this.#window.expectedLatencyMs
-    const newestLeftMs = (this.waiting.last?.deadline ?? deadline) - now
-    return deadline - now < Math.min(neededMs, skippedShareMax * newestLeftMs)
-  }
-
   #send(command: ClientOperation, now: Milliseconds): void {
     command.list?.remove(command)
-    command.flight = this.#window.add(command.length, command.deadline - command.startedAt, now)
+    const timeoutMs = this.#shedding.deadlineOf(command, now) - command.startedAt
+    command.flight = this.#window.add(command.length, timeoutMs, now)
     this.#parts.send(command)
   }
 }

@@ -100,6 +100,8 @@ export class ClientOperation extends Timer {
   foundSessionFull = false
   /** True if the last attempt was sent with the lowest pending sequence number of its session. */
   wasSentAsLowest = false
+  /** True for a command that does not wait for the congestion window. */
+  isUrgent = false
   /** The command's place in the congestion window; null while it has none. */
   flight: Flight | null = null
   list: OperationList | null = null

@@ -115,28 +115,31 @@ export class OperationSender {
       setTimer: (operation) => this.setTimer(operation),
       route: (operation) => this.#route(operation),
     })
-    const delay = (operation: ClientOperation): void => this.#delayedOperations.delay(operation)
     this.#directOperations = new DirectOperations({
       servers: this.#servers,
       preferred,
       clock,
       send: (operation, link) => this.#send(operation, link),
-      delay,
+      delay: (operation) => this.#delayedOperations.delay(operation),
       fail: parts.fail,
     })
-    this.#answerHandler = new Answers({
+    this.#answerHandler = this.#createAnswerHandler(parts)
+  }
+
+  #createAnswerHandler(parts: SendingParts): Answers {
+    return new Answers({
       servers: this.#servers,
       search: this.#leaderSearch,
       sessions: this.#sessions,
       commands: this.commands,
       directOperations: this.#directOperations,
       requests: this.#requests,
-      trace,
+      trace: parts.trace,
       again: (operation) => this.#route(operation),
       delay: (operation) => {
         if (operation.kind === 'watch') parts.onWatchRefused?.()
         this.commands.release(operation)
-        delay(operation)
+        this.#delayedOperations.delay(operation)
       },
       waitForRoom: (operation) => this.#delayedOperations.waitForRoom(operation),
       succeed: parts.succeed,
@@ -200,7 +203,7 @@ export class OperationSender {
 
   begin(operation: ClientOperation): void {
     this.#cachedNow = operation.startedAt
-    if (operation.kind === 'command' && !operation.isDirect) this.commands.add(operation)
+    if (operation.kind === 'command' && !operation.isUrgent) this.commands.add(operation)
     else this.#start(operation)
     this.#cachedNow = null
     // An operation that was sent at once already has its timer.

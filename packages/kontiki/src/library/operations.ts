@@ -21,6 +21,7 @@ export {
   type ProposeSettings,
   promised,
   proposeOptions,
+  urgentSettings,
   type QuerySettings,
   queryOptions,
   rejectWithCallerStack,

@@ -1,7 +1,7 @@
 /**
  * Overload ends when its cause ends. Each row limits one resource of a cluster in simulated time,
  * and calls arrive at random times, whether or not earlier ones have been answered. With
- * `FIGURES=1`, the tests print the share of the capacity that was useful work.
+ * `--reporter=verbose`, the tests print the share of the capacity that was useful work.
  */
 import type { KontikiError } from 'kontiki'
 import { describe, expect, test } from 'vitest'
@@ -125,10 +125,10 @@ async function startLoad({ limit, call, callers }: Omit<Bottleneck, 'capacity'>)
 
 const failuresOf = (calls: Call[]) => calls.flatMap(({ error }) => error?.message ?? [])
 
-describe.each(Object.entries(bottlenecks))('%s', (name, bottleneck) => {
+describe.each(Object.entries(bottlenecks))('%s', (_name, bottleneck) => {
   const { capacity, factors = [2], onlyReads } = bottleneck
 
-  test.each(factors)('at %i times the capacity for ten seconds', async (factor) => {
+  test.for(factors)('at %i times the capacity for ten seconds', async (factor, { annotate }) => {
     const load = await startLoad(bottleneck)
     await load.arrive(factor * capacity, burstMs)
     await load.arrive(capacity / 2, 2 * timeoutMs)
@@ -138,7 +138,7 @@ describe.each(Object.entries(bottlenecks))('%s', (name, bottleneck) => {
     const busyMs = burstMs + timeoutMs
     const useful = calls.filter(({ error, endMs }) => error === null && endMs <= busyMs)
     const usefulShare = useful.length / ((capacity * busyMs) / 1000)
-    if (process.env.FIGURES) console.log(`${name}, ${factor} times: ${usefulShare.toFixed(2)}`)
+    await annotate(`useful work: ${usefulShare.toFixed(2)} of the capacity`)
     expect(usefulShare).toBeGreaterThan(0.7)
     expect(load.lostLocks()).toBe(0)
     expect(failuresOf(calls.filter(({ startMs }) => startMs >= busyMs))).toEqual([])
@@ -183,6 +183,37 @@ test("one instance's flood leaves room for the calls of the others", async () =>
   for (const end = world.now + burstMs; world.now < end; puts++) await other.put('own', puts)
   await flood
   expect(puts).toBeGreaterThan(10)
+})
+
+test('callers that give up through a signal get useful work too', async () => {
+  const call = (instance: Instance, id: number) => {
+    const caller = new AbortController()
+    load.cluster.world.later(1000, () => caller.abort())
+    return instance.machines.work.commands.run({ ms: 20, id }, { signal: caller.signal })
+  }
+  const load = await startLoad({ call })
+  await load.arrive(100, burstMs)
+  const useful = (await load.results()).filter(({ error }) => error === null)
+  expect(useful.length).toBeGreaterThan((0.7 * burstMs) / 20)
+  expect(load.cluster.warnings).toContain('OVERLOADED')
+})
+
+test('a burst that barely fits into the timeout loses nothing to later calls', async () => {
+  const load = await startLoad({ call: (instance, id) => command(id < 230 ? 20 : 0)(instance, id) })
+  for (let left = 230; left > 0; left--) load.begin()
+  await load.arrive(10, timeoutMs)
+  expect(failuresOf(await load.results())).toEqual([])
+})
+
+test("keys expire in time while the leader's program floods it", async () => {
+  const load = await startLoad({ call: command(20) })
+  const { world, connect } = load.cluster
+  const other = connect()
+  await other.put('session', 1, { ttl: '7s' })
+  const flood = load.arrive(250, burstMs)
+  await world.sleep(7100)
+  expect(await other.get('session', { timeoutMs: timeoutMs / 2 })).toBeNull()
+  await flood
 })
 
 test('a new leader takes over during an overload', async () => {
