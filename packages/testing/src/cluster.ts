@@ -8,6 +8,7 @@ import {
   type OperationsCore,
   type ProposeSettings,
   type QuerySettings,
+  warnOnce,
 } from 'kontiki/internal/library'
 import type { ServerId } from 'kontiki/internal/raft'
 import type { ServerStatus } from 'kontiki/internal/replica'
@@ -48,7 +49,12 @@ export class Cluster<Command, Query, Result, Answer>
     })
     this.seed = options.seed
     this.#time = new SimulatedTime(() => this.#step())
-    this.#world = new TestCluster({ ...options, ...additions, openFiles: this.#openFiles })
+    this.#world = new TestCluster({
+      ...options,
+      ...additions,
+      openFiles: this.#openFiles,
+      warn: warnOnce,
+    })
     this.serverIds = this.#world.servers.map(({ id }) => id)
     this.#operations = new Operations(
       this.#clientThatAdvancesTime(),

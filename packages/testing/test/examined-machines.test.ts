@@ -102,9 +102,10 @@ describe('an incorrect state machine is reported', () => {
   })
 
   test.each([
-    ['reads the live state', undefined, 1],
     ['reads the live state', false, 0],
     ['captures the state', undefined, 0],
+    // This row is the last, because a process gets the warning only once.
+    ['reads the live state', undefined, 1],
   ])(
     'by warnings if its snapshot %s, with concurrentSnapshot %s: %i',
     async (how, setting, count) => {

@@ -6,6 +6,7 @@
  * Replacing them takes longer than most commands, so they stay for the whole batch of commands.
  */
 import type { ClockWatch } from '../state-machine/index.ts'
+import { runtimeId } from './runtime-id.ts'
 
 type AnyFunction = (...given: unknown[]) => unknown
 
@@ -19,6 +20,7 @@ export function createClockWatch(): ClockWatch {
   return {
     isOn: false,
     wasRead: false,
+    runtimeId,
     run(command) {
       if (this.wasRead) return command()
       if (undos.length === 0) interceptBuiltIns()

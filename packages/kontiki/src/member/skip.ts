@@ -145,7 +145,7 @@ export class IndexSkip {
       this.#save({ lastIndex, lastTerm: term, configuration: command }, raised, done)
     }
     const records = decodeRecords(directory?.replayStorage.stored ?? noBytes)
-    const replayCheck = new ReplayCheck(this.#parts.plan?.snapshots.acceptChangedReplay)
+    const replayCheck = new ReplayCheck(machine, this.#parts.plan?.snapshots.acceptChangedReplay)
     watchClock(machine, replayCheck.needsClockWatch(records))
     const check = (entry: Entry, results: number): void => {
       const record = records.find((one) => one.index === entry.index && one.term === entry.term)

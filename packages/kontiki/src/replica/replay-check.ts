@@ -2,8 +2,7 @@
  * Compares the replay after a restart with what this server had computed before it. Comparing the
  * servers with each other shows nothing if all of them have got a changed program.
  */
-import { runtimeId } from '../base/runtime-id.ts'
-import { LocalFailure } from '../state-machine/index.ts'
+import { LocalFailure, type Runner } from '../state-machine/index.ts'
 import type { MachineDigest } from './replay-digests.ts'
 import type { ReplayRecord } from './replay-records.ts'
 
@@ -24,11 +23,13 @@ const remedyAfterWarning =
 
 /** Decides whether a changed replay stops the server or causes a warning. */
 export class ReplayCheck {
-  readonly runtime: number = runtimeId()
+  readonly runtime: number
   readonly #acceptsChanges: boolean | undefined
 
   /** `acceptsChanges` is the setting `acceptChangedReplay`. */
-  constructor(acceptsChanges: boolean | undefined) {
+  constructor(runner: Runner, acceptsChanges: boolean | undefined) {
+    const [watch] = runner.programMachines().flatMap(([, machine]) => machine.clockWatch ?? [])
+    this.runtime = watch?.runtimeId() ?? 0
     this.#acceptsChanges = acceptsChanges
   }
 

@@ -19,7 +19,7 @@ import {
 } from '../raft/index.ts'
 import type { Outcome, SessionMachine } from '../state-machine/index.ts'
 import { ReplayAgreement } from './replay-agreement.ts'
-import { ReplayCheck } from './replay-check.ts'
+import type { ReplayCheck } from './replay-check.ts'
 import type { MachineDigest } from './replay-digests.ts'
 import {
   decodeRecords,
@@ -45,7 +45,7 @@ interface RecorderParts {
   readonly isReadable: () => boolean
   readonly send: (to: ServerId, record: ReplayRecord) => void
   readonly warn: (code: 'REPLAY_CHANGED' | 'DIVERGED', text: string) => void
-  readonly acceptsChanges: boolean | undefined
+  readonly check: ReplayCheck
 }
 
 /** The period grows with the state, so that hashing stays below these bytes and this time. */
@@ -77,7 +77,7 @@ export class ReplayRecorder {
 
   constructor(parts: RecorderParts) {
     this.#parts = parts
-    this.#replayCheck = new ReplayCheck(parts.acceptsChanges)
+    this.#replayCheck = parts.check
     this.#agreement = new ReplayAgreement(parts.state, (key, difference) => {
       const name = this.#additional.find((one) => one.key === key)?.name
       if (name) this.#warnOnce('DIVERGED', `the states of ${name} ${difference}`)

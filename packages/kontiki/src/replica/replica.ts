@@ -52,6 +52,7 @@ import { DiskMachines } from './disk-machines.ts'
 import { RaftDriver } from './driver.ts'
 import { readEntries } from './entry-reads.ts'
 import { Observations } from './observer.ts'
+import { ReplayCheck } from './replay-check.ts'
 import { replayDigests, watchClock } from './replay-digests.ts'
 import { ReplayRecorder, type ReplayStorage } from './replay-recorder.ts'
 import { encodeRecords } from './replay-records.ts'
@@ -548,7 +549,7 @@ export class Replica {
         transport.send(to, encodeDigestReport({ ...report, replayRecord: encodeRecords([record]) }))
       },
       warn: (code, text) => this.#events.warned?.(code, text),
-      acceptsChanges: snapshots?.options?.acceptChangedReplay,
+      check: new ReplayCheck(this.#runner, snapshots?.options?.acceptChangedReplay),
     })
   }
 

@@ -42,6 +42,8 @@ export interface ProgramMachine extends ByteMachine {
 export interface ClockWatch {
   isOn: boolean
   wasRead: boolean
+  /** Identifies the runtime, whose built-in functions the commands use. */
+  runtimeId(): number
   run<Result>(command: () => Result): Result
 }
 

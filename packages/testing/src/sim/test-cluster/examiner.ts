@@ -37,6 +37,7 @@ interface ExaminerOptions {
   /** Number of entries between two checks of the snapshot; Infinity disables them. */
   readonly snapshotEveryEntries: number
   readonly problem: (problem: string) => void
+  readonly warn?: ((code: string, text: string) => void) | undefined
 }
 
 /** A snapshot whose remaining chunks are read at the next check, after more commands. */
@@ -170,7 +171,7 @@ export class Examiner {
     const read = comparableBytes(taken)
     if (bytesEqual(expected, read)) return
     if (isUnguarded) {
-      this.#options.agreement.warnOnce(
+      this.#options.warn?.(
         'KONTIKI_SNAPSHOT_CONCURRENT',
         `the snapshot of ${this.#options.name ?? 'the state machine'} reads the live state; once ` +
           'the state is large, commands run meanwhile, and a restart applies them twice; set ' +
@@ -219,21 +220,10 @@ export class ReplicaComparison {
   readonly entries: Map<LogIndex, Entry> = new Map()
   readonly #results = new Map<LogIndex, ReportedValue>()
   readonly #snapshots = new Map<string, ReportedValue>()
-  readonly #warnings = new Set<string>()
   readonly #onDisagreement: (problem: string) => void
 
   constructor(disagree: (problem: string) => void) {
     this.#onDisagreement = disagree
-  }
-
-  /** Emits a process warning once for all servers of the cluster. */
-  warnOnce(code: string, text: string): void {
-    // A browser has no `process`.
-    const { process } = globalThis as {
-      process?: { emitWarning?(text: string, details: object): void }
-    }
-    if (!this.#warnings.has(text)) process?.emitWarning?.(text, { type: 'KontikiWarning', code })
-    this.#warnings.add(text)
   }
 
   result(by: ServerId, index: LogIndex, outcome: Outcome): void {

@@ -1,6 +1,6 @@
 /** Identifies the JavaScript runtime, on which the results of some built-in functions depend. */
-import { utf8Encode } from './bytes.ts'
-import { crc32 } from './crc32.ts'
+import { utf8Encode } from '../base/bytes.ts'
+import { crc32 } from '../base/crc32.ts'
 
 interface Globals {
   readonly process?: {
