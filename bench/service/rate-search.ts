@@ -2,7 +2,7 @@
 
 const stepCount = 9
 
-/** The search takes further steps while all have passed or all have failed, up to this number. */
+/** The search takes further steps until one fails after the best, up to this number. */
 const stepCountMax = 14
 
 /**
@@ -15,12 +15,13 @@ export async function findHighestRate(
   passes: (rate: number) => Promise<boolean>,
 ): Promise<number> {
   const results: boolean[] = []
-  const isBracketed = () => results.includes(true) && results.includes(false)
+  let isBracketed = false
   let rate = Math.ceil(firstRate)
   let factor = 1.4
   let highest = 0
-  while (results.length < (isBracketed() ? stepCount : stepCountMax)) {
+  while (results.length < (isBracketed ? stepCount : stepCountMax)) {
     const hasPassed = await passes(rate)
+    isBracketed = hasPassed ? rate <= highest : highest > 0
     if (hasPassed) highest = Math.max(highest, rate)
     if (results.at(-1) === !hasPassed) factor = Math.max(1.04, Math.sqrt(factor))
     results.push(hasPassed)

@@ -17,6 +17,12 @@ describe('the search', () => {
     expect(found).toBeGreaterThan(1350)
   })
 
+  test('does not end while it is still climbing', async () => {
+    let steps = 0
+    const found = await findHighestRate(1000, async (rate) => steps++ > 3 && rate <= 800)
+    expect(found).toBeGreaterThan(700)
+  })
+
   test('ends with 0 if no rate passes', async () => {
     expect(await findHighestRate(1000, async () => false)).toBe(0)
   })
