@@ -30,8 +30,6 @@ interface QueueFlags extends ClusterFlags {
 interface Context {
   readonly flags: QueueFlags
   readonly connection: StoreClient
-  /** Whether the first argument names a queue that has no jobs, no workers and no pause. */
-  readonly isMissing: boolean
   /** Returns the queue of the first argument. With an action, the audit log first records that. */
   open(action?: string): Promise<Queue>
 }
@@ -46,7 +44,7 @@ const counts = [...jobStates, 'workers'] as const
 export function queueCommand(): Command {
   const parent = new Command('queue').description(
     'Shows and controls the job queues of a store. Exit status: 0 done, 1 failed, 2 wrong usage, ' +
-      '3 there is no such queue. See docs/guide/queues.md.',
+      '3 pause has found no such queue. See docs/guide/queues.md.',
   )
   const add = (name: string, usage: string, what: string, operation: Operation): Command => {
     const command = storeSubcommand(name, what, 'each request').arguments(usage)
@@ -79,9 +77,7 @@ async function run(command: Command, operation: Operation): Promise<void> {
   }
   try {
     if (name !== undefined) checkIdentifier('the name of a queue', name)
-    const isMissing = name !== undefined && !(await exists(connection, name))
-    if (isMissing) printNotice(`no queue ${quoted(name)} has jobs or workers`, 3)
-    const [json, ...lines] = await operation({ flags, connection, isMissing, open }, name, target)
+    const [json, ...lines] = await operation({ flags, connection, open }, name, target)
     if (flags.json || lines.length > 0) printLines(flags.json ? [JSON.stringify(json)] : lines)
   } catch (error) {
     if (!(error instanceof KontikiError)) throw error
@@ -98,6 +94,16 @@ async function run(command: Command, operation: Operation): Promise<void> {
 async function exists(connection: StoreClient, name: string): Promise<boolean> {
   const { rows } = await surveyQueues(connection, name)
   return rows.some((queue) => queue.isPaused || counts.some((count) => queue[count] > 0))
+}
+
+/** A mistyped name looks like an empty queue, so a command that finds nothing still succeeds. */
+async function hintIfUnknown(connection: StoreClient, name: string): Promise<void> {
+  if (await exists(connection, name).catch(() => true)) return
+  printNotice(unknownQueueText(name))
+}
+
+function unknownQueueText(name: string): string {
+  return `no queue ${quoted(name)} has jobs or workers: check the name with kontiki queue list`
 }
 
 function printNotice(line: string, exitStatus = 0): void {
@@ -117,6 +123,7 @@ async function confirm(what: string): Promise<void> {
 async function list({ connection }: Context, name?: string): Promise<Reply> {
   const { rows: queues, isComplete } = await surveyQueues(connection, name)
   if (!isComplete) printNotice(`only the first ${queues.length} queues are listed`)
+  if (name !== undefined) await hintIfUnknown(connection, name)
   const columns = ['queue', 'state', ...counts, 'oldest'].map((title, at) => {
     return { title, align: at < 2 ? 'left' : 'right' } as const
   })
@@ -129,7 +136,11 @@ async function list({ connection }: Context, name?: string): Promise<Reply> {
   return [{ queues, more: !isComplete }, ...tableLines(columns, rows)]
 }
 
-async function jobs({ open, flags }: Context, _: string, state: string): Promise<Reply> {
+async function jobs(
+  { connection, open, flags }: Context,
+  name: string,
+  state: string,
+): Promise<Reply> {
   const found: Job[] = []
   let more = false
   for await (const job of (await open()).jobs(state as JobState)) {
@@ -138,6 +149,7 @@ async function jobs({ open, flags }: Context, _: string, state: string): Promise
     found.push(job)
   }
   if (more) printNotice('there are more jobs: raise --limit')
+  if (found.length === 0) await hintIfUnknown(connection, name)
   const short = (text = '-'): string => printable(text.replace(/^(.{60}).+/su, '$1…'))
   const rows = found.map(({ id, attempt, dueAt, input, result = input, error }) => {
     const due = new Date(dueAt).toJSON()
@@ -148,26 +160,36 @@ async function jobs({ open, flags }: Context, _: string, state: string): Promise
   return [{ jobs: found, more }, ...tableLines(columns, rows)]
 }
 
-async function pause({ isMissing, open }: Context, name: string): Promise<Reply> {
-  if (isMissing) return [{ changed: false }]
+async function pause({ connection, open }: Context, name: string): Promise<Reply> {
+  if (!(await exists(connection, name))) {
+    printNotice(unknownQueueText(name), 3)
+    return [{ changed: false }]
+  }
   const changed = await (await open('pause')).pause()
   return [{ changed }, changed ? `paused ${name}` : `${name} was already paused`]
 }
 
-async function resume({ open }: Context, name: string): Promise<Reply> {
+async function resume({ connection, open }: Context, name: string): Promise<Reply> {
   const changed = await (await open('resume')).resume()
+  if (!changed) await hintIfUnknown(connection, name)
   return [{ changed }, changed ? `resumed ${name}` : `${name} was not paused`]
 }
 
-async function retryAll({ open }: Context): Promise<Reply> {
+async function retryAll({ connection, open }: Context, name: string): Promise<Reply> {
   const retried = await (await open('retryAll')).retryAll()
+  if (retried === 0) await hintIfUnknown(connection, name)
   return [{ retried }, `retried ${counted(retried, 'job')}`]
 }
 
-async function clear({ flags, open }: Context, name: string, given: string): Promise<Reply> {
+async function clear(
+  { connection, flags, open }: Context,
+  name: string,
+  given: string,
+): Promise<Reply> {
   const state = given as (typeof clearableStates)[number]
   const count = (await (await open()).counts())[state]
   if (!flags.yes) await confirm(`${counted(count, `${state} job`)} of ${quoted(name)}`)
   const deleted = await (await open('clear')).clear(state)
+  if (deleted === 0) await hintIfUnknown(connection, name)
   return [{ deleted }, `deleted ${counted(deleted, 'job')}`]
 }

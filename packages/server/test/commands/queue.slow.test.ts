@@ -42,6 +42,7 @@ test('an operator pauses, retries all, resumes and clears, and is audited', asyn
   const stdout = expect.stringContaining('"code":"INVALID_OPTION"')
   expect(await run('clear a/b failed --json')).toMatchObject({ status: 2, stderr, stdout })
   expect(await run('pause typo')).toMatchObject({ status: 3, stdout: '' })
+  expect((await run('jobs a/b done')).stderr).not.toContain('no queue')
   await queue.cancel('1')
   expect(await outputOf('retry-all a/b')).toBe('retried 2 jobs\n')
   isDown = false
@@ -59,9 +60,9 @@ test.each([
   'clear typo done --yes',
   'jobs typo done',
   'list typo',
-])('%s reports that there is no such queue', async (line) => {
+])('%s succeeds as for an empty queue, and prints a hint', async (line) => {
   const stderr = expect.stringContaining("no queue 'typo'")
-  expect(await run(line)).toMatchObject({ status: 3, stderr })
+  expect(await run(line)).toMatchObject({ status: 0, stderr })
 })
 
 test("an action needs the permission to write, and is audited with its user's name", async () => {
