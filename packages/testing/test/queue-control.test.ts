@@ -89,10 +89,11 @@ test('RetryLater uses no attempt, and onError learns which attempt was the last'
   expect(await queue.get('a', { wait: 20 })).toMatchObject({ state: 'failed', input: [] })
   expect(starts.map((ms) => Math.round((ms - Number(starts[0])) / 1000))).toEqual([0, 2, 4, 6, 7])
   expect(onError.mock.calls.map((call) => call.slice(1))).toEqual([
-    ['hopeless', { attempt: 1, isLast: true, input: [] }],
-    ['a', { attempt: 1, isLast: false, input: [] }],
-    ['a', { attempt: 2, isLast: true, input: [] }],
+    ['hopeless', { attempt: 1, isLast: true }],
+    ['a', { attempt: 1, isLast: false }],
+    ['a', { attempt: 2, isLast: true }],
   ])
+  expect(onError.mock.calls.map((call) => call[2].input)).toEqual([[], [], []])
   expect(() => new RetryLater('soon')).toThrow(/delay.* must be seconds/)
 })
 

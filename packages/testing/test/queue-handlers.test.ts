@@ -1,5 +1,6 @@
 /** What the handler and the `onError` of a worker can see, and what is reported about them. */
 import { AsyncLocalStorage } from 'node:async_hooks'
+import { format } from 'node:util'
 import { expect, test } from 'vitest'
 import { hang, jobsOf, open } from './queues.ts'
 
@@ -44,4 +45,13 @@ test("a handler's context reaches its onError, but not the next job", async () =
   await cluster.until(() => inOnError.length === 3)
   expect(inHandler).toEqual(['worker', 'worker', 'worker'])
   expect(inOnError).toEqual([0, 1, 2])
+})
+
+test('an onError that logs its arguments does not log the input', async () => {
+  const { cluster, queue } = open()
+  const lines: string[] = []
+  await queue.add({ token: 'secret' }, { id: 'a' })
+  void queue.work(() => Promise.reject('down'), { onError: (...all) => lines.push(format(...all)) })
+  await cluster.until(() => lines.length > 0)
+  expect(lines).toEqual(['down a { attempt: 1, isLast: false }'])
 })

@@ -88,7 +88,10 @@ export class JobEndings {
     const { deletedJobs, keys, report, retention } = this.#worker
     const record = decodeRecord(stored)
     const attempt = (record?.attempt ?? 0) + 1
-    const call = () => report(error, id, { attempt, isLast, input: record?.input })
+    const failed = { attempt, isLast, input: record?.input }
+    // Otherwise `onError: console.error` would write the job's data to the log.
+    Object.defineProperty(failed, 'input', { enumerable: false })
+    const call = () => report(error, id, failed)
     if (!isLast || retention.failed > 0) return void call()
     const name = keys.root + id
     const deleted = { ...jobOf(id, 'failed', stored), attempt, error: messageOf(error) }

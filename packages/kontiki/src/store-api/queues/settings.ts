@@ -48,7 +48,7 @@ export type FailedAttempt<Input = unknown> = {
   readonly attempt: number
   /** Whether this report is the one with which the job has become `failed`. */
   readonly isLast: boolean
-  /** The input of the job. Undefined if its stored record is not valid. */
+  /** The input of the job; undefined if its stored record is not valid. It is not enumerable. */
   readonly input?: Input | undefined
 }
 
