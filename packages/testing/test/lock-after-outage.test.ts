@@ -23,15 +23,17 @@ test.each(['member', 'client'])(
   },
 )
 
-test('a release that fails in a partition is repeated', async () => {
+test('a release that fails in a partition is repeated, in each partition', async () => {
   const { cluster, ada, bob, world } = await openMembers({ timeoutMs: 2000 })
   const cutOff = (): void => {
     cluster.partition(['ada'])
     world.connections.break((host) => host === 'ada')
   }
-  await ada.lock('report', cutOff, { ttl })
-  await cluster.run(20_000)
-  cluster.heal()
-  await cluster.run(3000)
-  expect(await bob.lock('report', () => 'free', { wait: false })).toBe('free')
+  for (let partitions = 0; partitions < 2; partitions++) {
+    await ada.lock('report', cutOff, { ttl })
+    await cluster.run(20_000)
+    cluster.heal()
+    await cluster.run(3000)
+    expect(await bob.lock('report', () => 'free', { wait: false })).toBe('free')
+  }
 })

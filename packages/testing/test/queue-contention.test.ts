@@ -31,7 +31,7 @@ async function callBesideImport(call: Call) {
   const tookMs = cluster.nowMs - startMs
   isOver = true
   await Promise.all(loops)
-  return { result, tookMs }
+  return { result, tookMs, windDownMs: cluster.nowMs - startMs - tookMs }
 }
 
 function replaceWith(settings: Parameters<Queue['add']>[1]): Call {
@@ -48,10 +48,11 @@ test.each([
     replaceWith({ if: [{ key: 'k', version: 0 }], do: [{ put: 'k', value: 1 }] }),
   ],
   ['cancel', cancel],
-])('%s gets its turn', async (_, call) => {
-  const { result, tookMs } = await callBesideImport(call)
+])('%s gets its turn, and then lets the import continue', async (_, call) => {
+  const { result, tookMs, windDownMs } = await callBesideImport(call)
   expect(result).toBe(true)
   expect(tookMs).toBeLessThan(1000)
+  expect(windDownMs).toBeLessThan(200)
 })
 
 test.each([
@@ -60,6 +61,7 @@ test.each([
 ])('%s keeps its timeout beside a program that never pauses', async (_, call) => {
   vi.spyOn(UpdateTurns.prototype, 'shouldCheckPriority').mockReturnValue(false)
   const { result, tookMs } = await callBesideImport(call)
-  expect(result).toMatchObject({ code: 'TIMEOUT' })
+  expect(result).toMatchObject({ code: 'TIMEOUT', outcome: 'notApplied' })
+  expect(result.message).toContain('other changes of the job came first')
   expect(tookMs).toBeLessThan(limit.timeoutMs + 200)
 })

@@ -52,6 +52,18 @@ test('a member that has missed the growth of the store adds only a few jobs', as
   expect((await queue.counts()).waiting).toBeLessThanOrEqual(5)
 })
 
+test('a member that has missed the deletion of data does not refuse a job', async () => {
+  const { cluster, ada, followerId, own } = await openIdle()
+  for (const n of numbers(17)) await ada.put(`large/${n}`, 'x'.repeat(50_000))
+  await cluster.run(200)
+  cluster.partition([followerId])
+  for (const n of numbers(8)) await ada.delete(`large/${n}`)
+  const result = own.add(1).catch((error) => error)
+  await cluster.run(100)
+  cluster.heal()
+  expect(await result).toMatchObject({ added: true })
+})
+
 test.each(['replaced', 'cancelled'])(
   'replace works if its member has not seen that the job was %s',
   async (kind) => {
