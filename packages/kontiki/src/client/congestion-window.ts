@@ -61,6 +61,7 @@ export class CongestionWindow {
   #commandsMax = initialCommands
   #bytesMax = initialBytes
   #answeredAt: Milliseconds = Number.NEGATIVE_INFINITY
+  #abandonedAt: Milliseconds = Number.NEGATIVE_INFINITY
   #backlogMs: Milliseconds = 0
   /** When an answer last reported a backlog above the target. */
   #congestedAt: Milliseconds = Number.NEGATIVE_INFINITY
@@ -96,9 +97,10 @@ export class CongestionWindow {
 
   /** Counts a command that is sent now. */
   add(bytes: number, timeoutMs: Milliseconds, now: Milliseconds): Flight {
-    if (this.#commands === 0 && now >= this.#answeredAt + idleMs) {
-      this.#commandsMax = Math.min(this.#commandsMax, initialCommands)
-      this.#bytesMax = Math.min(this.#bytesMax, initialBytes)
+    if (this.#commands === 0 && now >= Math.max(this.#answeredAt, this.#abandonedAt) + idleMs) {
+      this.#commandsMax = initialCommands
+      this.#bytesMax = initialBytes
+      this.#backlogMs = 0
     }
     this.#commands += 1
     this.#bytes += bytes
@@ -138,6 +140,7 @@ export class CongestionWindow {
    */
   abandon(flight: Flight, now: Milliseconds): void {
     this.remove(flight)
+    this.#abandonedAt = now
     this.#commandsMax -= 1
     this.#bytesMax -= flight.bytes
     // Otherwise each next command would also get too little time, and none would be measured. If
@@ -163,7 +166,7 @@ export class CongestionWindow {
 
   #nextBytesMax(flight: Flight, replicationMs: Milliseconds): number {
     const targetMs = replicationShare * this.#options.timeoutMs
-    const fitting = (flight.bytesInFlight * targetMs) / replicationMs + addedBytes
+    const fitting = (Math.max(1, flight.bytesInFlight) * targetMs) / replicationMs + addedBytes
     if (replicationMs > targetMs) return fitting
     // A few bytes that arrive in time do not show that more bytes would be late.
     return Math.max(fitting, Math.min(this.#bytesMax + addedBytes, initialBytes))

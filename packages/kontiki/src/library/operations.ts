@@ -21,11 +21,11 @@ export {
   type ProposeSettings,
   promised,
   proposeOptions,
-  urgentSettings,
   type QuerySettings,
   queryOptions,
   rejectWithCallerStack,
   type Synchronous,
+  urgentSettings,
 } from '../calls/index.ts'
 
 export class Operations<Command, Query, Result, Answer> extends PortableOperations<

@@ -45,7 +45,7 @@ test('closing ends a command that was skipped for lack of time', () => {
   }
   settle([client.request('measured')])
   const earlier = numbers.map((number) => client.request(number))
-  const hurried = client.request('hurried', { timeoutMs: 350 })
+  const hurried = client.request('hurried', { timeoutMs: 280 })
   for (const number of numbers) client.request(`later ${number}`)
   settle(earlier.slice(0, 1))
   world.run(50)

@@ -51,6 +51,15 @@ test('a burst of cheap commands takes few round trips, and the window shrinks wh
   expect(sent()).toBe(2000 + 32)
 })
 
+test('an idle client forgets an earlier backlog', () => {
+  const { world, cluster, burst, sent } = setUp(600)
+  world.run(2000)
+  cluster.answers = () => false
+  burst(100)
+  world.run(100)
+  expect(sent()).toBe(32)
+})
+
 test('commands that are aborted together do not make room for each other', () => {
   const { world, burst, settle, sent } = setUp()
   const calls = burst(100)
