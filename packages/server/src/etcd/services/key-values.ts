@@ -50,12 +50,13 @@ export function keyValueMethods(member: EtcdBackend, requestBytesMax: number): M
     ),
     '/etcdserverpb.KV/Put': member.unaryOfBytes((bytes, call, by) => {
       const plain = decodeSimplePut(bytes)
-      return plain === null ? put(member, call, by, bytes).catch(throwEtcdError) : by.put(plain)
+      if (plain !== null) return by.put(plain, call)
+      return put(member, call, by, bytes).catch(throwEtcdError)
     }, requestBytesMax),
     '/etcdserverpb.KV/DeleteRange': member.unary(
       'DeleteRangeRequest',
       async (request, call, by) => {
-        const result = await by.propose(deletionOf(request), 'delete')
+        const result = await by.propose(deletionOf(request), 'delete', call)
         const header = member.header(result.revision)
         return member.respond(call, 'DeleteRangeResponse', deleteResponse(result, header))
       },
@@ -64,7 +65,7 @@ export function keyValueMethods(member: EtcdBackend, requestBytesMax: number): M
     '/etcdserverpb.KV/Txn': member.unary(
       'TxnRequest',
       async (request, call, by) => {
-        const result = await transact(member, by, request)
+        const result = await transact(member, call, by, request)
         const header = member.header(result.revision)
         return member.respond(call, 'TxnResponse', txnResponse(result, header))
       },
@@ -106,31 +107,33 @@ async function put(
   bytes: Uint8Array,
 ): Promise<Answer> {
   const request = putOf(decode('PutRequest', bytes))
-  if (!request.withPrevious) return by.put(request)
-  const result = await by.propose(request, 'put')
+  if (!request.withPrevious) return by.put(request, call)
+  const result = await by.propose(request, 'put', call)
   return member.respond(call, 'PutResponse', putResponse(result, member.header(result.revision)))
 }
 
 /** Executes a transaction. If it only reads, it does not go through the log. */
 async function transact(
   member: EtcdBackend,
+  call: Call,
   by: Requester,
   request: Message<'TxnRequest'>,
 ): Promise<ResultOf<'transaction'>> {
   const transaction = transactionOf(request, by.store.operationsMax)
   const ranges = [...request.success, ...request.failure].map((one) => one.request_range)
-  if (ranges.includes(null)) return proposeTransaction(by, transaction)
+  if (ranges.includes(null)) return proposeTransaction(call, by, transaction)
   if (!ranges.every((range) => range?.serializable) || member.isReplaying) await member.confirm()
   return by.read(transaction, 'transaction')
 }
 
 /** Proposes a transaction. Uses etcd's laxer rules only if needed: earlier releases lack them. */
 async function proposeTransaction(
+  call: Call,
   by: Requester,
   transaction: TransactionRequest,
 ): Promise<ResultOf<'transaction'>> {
   try {
-    if (!needsEtcdRules(transaction)) return await by.propose(transaction, 'transaction')
+    if (!needsEtcdRules(transaction)) return await by.propose(transaction, 'transaction', call)
   } catch (error) {
     if (!(error instanceof StoreError && error.code === 'duplicateKey')) throw error
   }

@@ -1,7 +1,7 @@
 /** Sends the commands and queries of a call to the store, with the permissions of its sender. */
 
 import { setTimeout as delay } from 'node:timers/promises'
-import { GrpcError, Status } from '@kontiki/grpc'
+import { type Call, GrpcError, Status } from '@kontiki/grpc'
 import { type AdminSettings, type ProposeSettings, StoreError } from 'kontiki'
 import {
   type ListedResult,
@@ -21,6 +21,9 @@ const changedKeysPerMs = 25
 
 /** Retry delays while the leader activates a feature. Their sum is below etcdctl's 5 s timeout. */
 const activationPausesMs = [10, 40, 150, 300, 500, 1000, 1000, 1000]
+
+/** Timeouts are rounded up to multiples of this, as only writes with equal ones share an entry. */
+const timeoutStepMs = 100
 
 type SuccessResult = Exclude<ListedResult, { readonly kind: 'error' }>
 
@@ -73,13 +76,17 @@ export class Requester {
    * Replicates a command. Throws if it is invalid. As in etcd, it resolves after this member has
    * applied the change, so that the client's next serializable read sees it.
    */
-  async propose<K extends ResultKind>(command: StoreCommand, kind: K): Promise<ResultOf<K>> {
+  async propose<K extends ResultKind>(
+    command: StoreCommand,
+    kind: K,
+    call?: Call,
+  ): Promise<ResultOf<K>> {
     const member = this.#member
     // The unapplied log can contain an alarm, so apply it first.
     if (member.isReplaying) await member.confirm()
     checkAlarms(member, command)
     const workMs = Math.floor(member.machine.describe().keys / changedKeysPerMs)
-    const settings = { ...this.proposeSettings, timeoutMs: member.timeoutMs + workMs }
+    const settings = this.#settingsWithin(member.timeoutMs + workMs, call)
     const result = expectResult(await this.store.proposeListed(command, settings), kind)
     if (!member.hasApplied(result.revision)) await member.catchUp()
     if (command.kind === 'compact') await member.waitForCompaction(command.revision)
@@ -109,17 +116,27 @@ export class Requester {
    * Replicates a put that does not return the previous value. Resolves with etcd's response, or
    * rejects with etcd's error. Puts are the most frequent call, so this avoids extra promises.
    */
-  put(put: PutRequest): Promise<Uint8Array> {
+  put(put: PutRequest, call?: Call): Promise<Uint8Array> {
     if (this.#member.isReplaying)
-      return this.#member.confirm().then(() => this.#put(put), throwEtcdError)
-    return this.#put(put)
+      return this.#member.confirm().then(() => this.#put(put, call), throwEtcdError)
+    return this.#put(put, call)
   }
 
-  #put(put: PutRequest): Promise<Uint8Array> {
+  #put(put: PutRequest, call: Call | undefined): Promise<Uint8Array> {
     return new Promise((resolve, reject) => {
       checkAlarms(this.#member, put)
-      this.store.beginPut(put, this.proposeSettings, new PendingPut(this.#member, resolve, reject))
+      const settings = this.#settingsWithin(this.#member.timeoutMs, call)
+      this.store.beginPut(put, settings, new PendingPut(this.#member, resolve, reject))
     })
+  }
+
+  /**
+   * Returns settings whose timeout ends shortly after the deadline of the call, if that is sooner.
+   * A write that still waits in an overload is then never sent, and the client gets its own error.
+   */
+  #settingsWithin(timeoutMs: number, call: Call | undefined): ProposeSettings {
+    const steps = Math.round((call?.timeLeftMs ?? Infinity) / timeoutStepMs) + 1
+    return { timeoutMs: Math.min(timeoutMs, steps * timeoutStepMs), session: false }
   }
 
   /** Sends a query to the leader. */
