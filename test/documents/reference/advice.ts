@@ -84,7 +84,8 @@ const sqlError: Advice = {
     batches, or \`LIMIT\`.`,
   TOO_MUCH_WORK: `A [write would run for too long](../guide/sqlite.md#long-writes). Add an index, or
     split the write. Outside of procedures, you can also raise the call's \`timeoutMs\` and, on all
-    members, \`trialTimeoutMs\`.`,
+    members, \`trialTimeoutMs\`. A query has this code if it
+    [needs too much memory](sqlite.md#memory).`,
   TIMEOUT: 'A member has stopped the query at its `timeoutMs`. Add an index, or raise the timeout.',
   CRASHED: 'The statement has crashed the process that ran it, twice. Do not repeat it.',
   CONFLICT: `Another write has changed what the transaction read. The transaction has changed
@@ -162,8 +163,8 @@ export const errorAdvice: Readonly<Record<string, Advice>> = {
   OptionError: { INVALID_OPTION: 'See the [settings](settings.md).' },
   PermanentError: { PERMANENT: 'Correct the cause, and call `retry` for the job.' },
   ReplayChanged: {
-    REPLAY_CHANGED:
-      'Start the previous program. [The data is intact](machines.md#a-changed-replay).',
+    REPLAY_CHANGED: `Start the previous program, or a corrected one.
+      [The data is intact](machines.md#a-changed-replay).`,
   },
   AddAllError: {
     PARTLY_ADDED: `Correct the \`cause\`, and add the rejected jobs and the rest. Pass an error's
@@ -188,6 +189,12 @@ export const processWarnings: Advice = {
     \`onError\` to \`work\` to receive each such error.`,
   KONTIKI_JOBS_KEPT_BRIEFLY: `The store is short of space, so a queue keeps its done jobs for
     less time than \`keep\`. Lower that setting, delete keys, or raise the quota.`,
+  KONTIKI_ELECTION_BLOCKED: `The store is full, so \`election.run\` waits for space. Delete keys, or
+    raise the quota.`,
+  KONTIKI_JOB_OVERRUN: `A job's handler has run for more than five minutes. Cancel the job if it
+    hangs. Set the worker's \`timeLimit\`, which also turns this warning off.`,
+  KONTIKI_SKIPPED_MIGRATION: `Drizzle's \`migrate\` has skipped a migration that is older than the
+    last one that has run, as after a merge. Generate that migration again.`,
   KONTIKI_OVERLOADED: overload,
   KONTIKI_WATCH_REFUSED: 'A server has too many watches. Close some, or raise `watchesMax`.',
   KONTIKI_STATE_CHANGED: `\`state()\` has a new field, but \`version\` is unchanged, or a
