@@ -107,6 +107,12 @@ test.each([
     ${writers}; INSERT INTO "writers" VALUES(7);`,
   ],
   [
+    'a database whose foreign key needs a later index',
+    `CREATE TABLE writers (id); INSERT INTO "writers" VALUES(7);
+    CREATE TABLE books (writer REFERENCES writers (id)); INSERT INTO "books" VALUES(7);
+    CREATE UNIQUE INDEX ids ON writers (id);`,
+  ],
+  [
     'a tool that drops tables and names columns',
     `DROP TABLE IF EXISTS "books"; ${books}; DROP TABLE IF EXISTS "writers"; ${writers};
     INSERT INTO "books" ("writer") VALUES (7); INSERT INTO "writers" ("id") VALUES (7),\n (8);`,
@@ -130,6 +136,25 @@ test('a script that only resembles a dump runs as written, and replaces nothing'
   const { stdout } = await shell(plainDump(`${books}; INSERT INTO writers VALUES(2);`))
   expect(stdout).toContain('changed rows: 1')
   expect(await rows('SELECT * FROM writers')).toEqual([[1], [2]])
+})
+
+test('a script that creates and fills related tables prints its results', async () => {
+  const { shell } = await start()
+  const script = plainDump(`${writers}; ${books}; INSERT INTO writers VALUES (7) RETURNING id;`)
+  expect(await shell(script, '--json')).toMatchObject({ status: 0, stdout: '{"id":7}\n' })
+})
+
+test('a script that violates a foreign key fails in that line, and changes nothing', async () => {
+  const { shell, rows } = await start()
+  const script = plainDump(`${writers}; ${books};\nINSERT INTO books VALUES (7);`)
+  expect(await shell(script)).toMatchObject(failure(/line 3: FOREIGN KEY.*foreign_keys=OFF/))
+  expect(await rows('PRAGMA table_info(books)')).toEqual([])
+})
+
+test('a script that drops a table after filling it is not reordered', async () => {
+  const { shell } = await start()
+  const body = `${books}; INSERT INTO books VALUES (NULL); ${writers}; DROP TABLE IF EXISTS books;`
+  expect(await shell(plainDump(body))).toMatchObject(failure(/no such table/))
 })
 
 test('a large dump with a full-text index fills the tables of the migrations', async () => {

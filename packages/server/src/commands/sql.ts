@@ -118,11 +118,15 @@ async function runScript(shell: Shell, text: string | undefined): Promise<void> 
   const hasLines = text === undefined || text.trim().includes('\n')
   let place = ''
   try {
-    for await (const { sql, line } of loadLeadingDump(db, readScript(input))) {
+    for await (const { sql, line, recover } of loadLeadingDump(db, readScript(input))) {
       if (sql === '.quit') break
       if (hasLines) place = `line ${line}: `
       if (text !== undefined) checkTypedText(sql)
-      await execute(shell, sql)
+      await execute(shell, sql).catch(async (error: unknown) => {
+        if (recover === undefined) throw error
+        await session.execute('ROLLBACK')
+        await recover(error)
+      })
       place = ''
     }
     if (session.inTransaction) throw new Error(noCommitMessage)

@@ -65,8 +65,7 @@ export function selfContainedCheck(): (sql: string) => boolean {
   }
 }
 
-/** Whether a statement can make its dump fail if that runs as an ordinary script. */
+/** Whether a statement of a dump is always refused in an ordinary script. */
 export function needsLoader(sql: string): boolean {
-  if (sql.startsWith('CREATE TABLE ')) return /\breferences\b/i.test(sql)
-  return isStatistics(sql) || /^(PRAGMA|DELETE) /.test(sql) || objectOf('register', sql) !== null
+  return /^(ANALYZE|PRAGMA) /.test(sql) || objectOf('register', sql) !== null
 }

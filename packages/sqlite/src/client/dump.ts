@@ -26,6 +26,11 @@ export interface ScriptStatement {
   readonly line: number
 }
 
+interface StatementToRun extends ScriptStatement {
+  /** If the statement fails, roll back and call this. The script continues unless it rejects. */
+  readonly recover?: (error: unknown) => Promise<void>
+}
+
 interface DumpFormat {
   readonly header: readonly string[]
   /** The size limit for loading the dump as one batch. */
@@ -52,6 +57,8 @@ const plainFormat: DumpFormat = {
   newCheck: selfContainedCheck,
 }
 
+const headerRemedy = `if it is a whole dump, add the first line ${sqlite3Format.header[0]};`
+
 interface Dump {
   readonly format: DumpFormat
   /** The statements after the header that have been read. */
@@ -66,7 +73,7 @@ interface Dump {
 export async function* loadLeadingDump(
   db: Database,
   script: AsyncGenerator<ScriptStatement>,
-): AsyncGenerator<ScriptStatement> {
+): AsyncGenerator<StatementToRun> {
   const head: ScriptStatement[] = []
   let format = sqlite3Format
   let isDumpStatement = format.newCheck()
@@ -89,32 +96,47 @@ export async function* loadLeadingDump(
     return yield* script
   }
   const dump = { format, body: head.slice(format.header.length), rest: script }
-  const isLarge = bytes > sqlite3Format.batchBytesMax
   if (bytes > format.batchBytesMax) await importDump(db, dump)
-  else if (format.isCertain) await loadAsBatch(db, dump)
-  else {
-    const isNeeded = isLarge || head.some(({ sql }) => needsLoader(sql))
-    if (!isNeeded || !(await loadIfWithinLimits(db, dump))) yield* head
-  }
+  else if (format.isCertain || head.some(({ sql }) => needsLoader(sql))) await loadAsBatch(db, dump)
+  else yield* runOrLoad(db, head, dump)
   yield* script
 }
 
-/** Returns false if the dump exceeds the limits of a batch, since a transaction may still fit. */
-async function loadIfWithinLimits(db: Database, dump: Dump): Promise<boolean> {
-  try {
-    await loadAsBatch(db, dump)
-    return true
-  } catch (error) {
-    if (error instanceof SqlError && /^TOO_(LARGE|MUCH_WORK)$/.test(error.code)) return false
-    throw error
+/** Yields a transaction as it is written. If that fails as a valid dump can, it is loaded. */
+function* runOrLoad(
+  db: Database,
+  transaction: readonly ScriptStatement[],
+  dump: Dump,
+): Generator<StatementToRun> {
+  let isLoaded = false
+  const recover = async (error: unknown): Promise<void> => {
+    if (!canHappenToDump(error)) throw error
+    await loadAsBatch(db, dump).catch((second: unknown) => {
+      if (!(second instanceof SqlError) || second.outcome !== 'notApplied') throw second
+      const problem = `${error.message}; the script does not load as a dump either`
+      throw new SqlError(error.code, `${problem}: ${second.message}`)
+    })
+    isLoaded = true
   }
+  for (const statement of transaction) {
+    yield { ...statement, recover }
+    if (isLoaded) return
+  }
+}
+
+/** A dump can exceed a transaction, and its rows can refer to later rows and tables. */
+function canHappenToDump(error: unknown): error is SqlError {
+  if (!(error instanceof SqlError) || error.outcome !== 'notApplied') return false
+  const codes = ['TOO_LARGE', 'TOO_MUCH_WORK', 'SQLITE_CONSTRAINT_FOREIGNKEY']
+  return codes.includes(error.code) || /no such table|foreign key mismatch/.test(error.message)
 }
 
 async function loadAsBatch(db: Database, dump: Dump): Promise<void> {
   const body = dump.body.slice(0, -1).filter(({ sql }) => !isStatistics(sql))
   const isOfTable = ({ sql }: ScriptStatement): boolean =>
-    isTableDefinition(sql) || sql.startsWith('DROP TABLE ')
-  // Create all tables first, and defer foreign keys: a row can precede the row it refers to.
+    isTableDefinition(sql) || /^(DROP TABLE|DROP INDEX|CREATE UNIQUE INDEX) /.test(sql)
+  // Create all tables and their unique indexes first, and defer foreign keys: a row can precede
+  // the row it refers to.
   const statements = [
     { sql: 'PRAGMA defer_foreign_keys = ON', line: 1 },
     ...body.filter(isOfTable),
@@ -124,6 +146,10 @@ async function loadAsBatch(db: Database, dump: Dump): Promise<void> {
     await db.batch(statements.map(({ sql }) => ({ sql })))
   } catch (error) {
     if (!(error instanceof SqlError) || error.outcome !== 'notApplied') throw error
+    // An import does not check foreign keys, and this script has not turned them off.
+    if (!dump.format.isCertain && error.code === 'SQLITE_CONSTRAINT_FOREIGNKEY') {
+      throw new SqlError(error.code, `a row refers to a missing row; ${headerRemedy}`)
+    }
     // Fall back to an import, which can also fill tables that migrations have created.
     await importDump(db, dump).catch((second: unknown) => {
       if (!(second instanceof SqlError) || second.code !== 'REFUSED') throw second
@@ -139,8 +165,7 @@ async function importDump(db: Database, dump: Dump): Promise<void> {
     WHERE name NOT GLOB 'sqlite_*' AND name NOT GLOB '_kontiki_*'`
   const existing = (await db.table(names)).rows.flat()
   if (existing.length > 0 && !dump.format.isCertain) {
-    const remedy = `if it is a whole dump, add the first line ${sqlite3Format.header[0]};`
-    throw refusal('replacing the database by the script', remedy)
+    throw refusal('replacing the database by the script', headerRemedy)
   }
   const folder = mkdtempSync(join(tmpdir(), 'kontiki-dump-'))
   try {
