@@ -21,4 +21,7 @@ test.each([
   const db = new Database(route as unknown as Route, [migration])
   await readySteps.get(db)?.finish(Deadline.start({ timeoutMs: times.timeoutMs }, runtime))
   expect(runtime.now()).toBe(times.readyMs)
+  // A program can call `ready` before each request, also while a long write holds up the copy.
+  await readySteps.get(db)?.finish(Deadline.start({ timeoutMs: times.timeoutMs }, runtime))
+  expect(runtime.now()).toBe(times.readyMs)
 })

@@ -95,6 +95,7 @@ export class Database extends Statements {
   /** Whether each recent SQL text is a query. */
   readonly #isQueryBySql = new Map<string, boolean>()
   #isMigrated: boolean
+  #hasAwaitedOwnCopy = false
   /** The error message of the last failed migration; null if none has failed. */
   #migrationFailure: string | null = null
   #migrating: Promise<void> | null = null
@@ -338,11 +339,12 @@ export class Database extends Statements {
    */
   async #awaitOwnCopy({ leftMs, signal }: Deadline): Promise<void> {
     // Only a migration that has run shows that the database is active, and so can answer.
-    if (!this.#route.copy?.migrated.length) return
+    if (this.#hasAwaitedOwnCopy || !this.#route.copy?.migrated.length) return
     const timeoutMs = Math.min(catchUpWaitMs, Math.ceil(leftMs / 2))
     await catchUp(this.#route, { timeoutMs, signal }).catch((error) => {
       if (error.code === 'ABORTED' || error.code === 'CLOSED') throw error
     })
+    this.#hasAwaitedOwnCopy = true
   }
 
   /** Runs the migrations, or only tests them in memory while the database is not active yet. */
