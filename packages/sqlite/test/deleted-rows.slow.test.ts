@@ -1,5 +1,5 @@
 /** Backups and snapshots have all current rows, and nothing of deleted ones. */
-import { readFileSync } from 'node:fs'
+import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Readable } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
@@ -66,6 +66,21 @@ test.each([
   expect(checksumOfFile(join(targetFolder, '2.sqlite'))).toBe(checksum)
   await target.write(`INSERT INTO plain ${rowsOf("'reuses free pages'", 100)}`)
   expect(await target.rows('PRAGMA integrity_check')).toEqual([['ok']])
+})
+
+test('a snapshot keeps rows and keys of every length up to three pages', async () => {
+  const folder = newFolder()
+  const path = join(folder, '1.sqlite')
+  const plain = openDriver(path)
+  plain.exec(`PRAGMA page_size = 512;
+    CREATE TABLE plain (body); CREATE TABLE keyed (body PRIMARY KEY) WITHOUT ROWID;
+    WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 3 * 512)
+    INSERT INTO plain SELECT format('%.*c', i, 'x') FROM n; INSERT INTO keyed SELECT * FROM plain`)
+  plain.close()
+  const { chunks } = await new Copy({}, folder).file.snapshot()
+  const target = join(newFolder(), 'copy.sqlite')
+  writeFileSync(target, await buffer(chunks))
+  expect(checksumOfFile(target)).toBe(checksumOfFile(path))
 })
 
 test('a snapshot shows progress while its pages are mapped', async () => {

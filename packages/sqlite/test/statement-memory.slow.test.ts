@@ -54,6 +54,21 @@ test('a numbered parameter after a list keeps its value', () => {
   expect(connection.run(query, [...evenIds(17), 30], 1000)[1]).toEqual([[32]])
 })
 
+test("a list at SQLite's limit for parameters is not padded beyond it", () => {
+  const connection = open()
+  const query = connection.query(`SELECT count(*) FROM t WHERE id IN (${marks(32_766)})`)
+  expect(connection.run(query, evenIds(32_766), 1000)[1]).toEqual([[1000]])
+})
+
+test.each(['', 'RETURNING id'])('freeing a large value keeps the error of INSERT %s', (ending) => {
+  const connection = open()
+  const insert = connection.write(`INSERT INTO t VALUES (?, ?) ${ending}`)
+  const large = 'x'.repeat(10_000)
+  expect(() => connection.run(insert, [1, large], 1000)).toThrow('UNIQUE')
+  connection.run(insert, [null, large], 1000)
+  expect(connection.own('SELECT count(*) FROM t').get()).toEqual([2001n])
+})
+
 test('the cache drops its oldest statements when their memory exceeds its limit', () => {
   const cache = new StatementCache()
   const keys = evenIds(100).map(String)
