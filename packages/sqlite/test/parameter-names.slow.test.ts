@@ -12,7 +12,8 @@ test.each(['$seatNo', ':seatNo', '@seatNo', '$1'])('each call accepts the key %s
   await db.run(sql, { [name]: 1 })
   await db.batch([{ sql, params: { [name]: 2 } }])
   await db.transaction((tx) => tx.table(sql, { [name]: 3 }))
-  expect(await db.all(`SELECT sum(x) + ${name} AS n FROM t`, { [name]: 1 })).toEqual([{ n: 15 }])
+  await db.transaction((tx) => tx.exec(sql, { [name]: 4 }))
+  expect(await db.all(`SELECT sum(x) + ${name} AS n FROM t`, { [name]: 1 })).toEqual([{ n: 31 }])
   // Members of earlier releases reject such a log entry, so all members must.
   await expect(copy.propose(['batch', [sql, { [name]: 1 }, null]])).rejects.toThrow('has no value')
 })

@@ -42,6 +42,7 @@ import {
   readsForeignKeys,
 } from './foreign-keys.ts'
 import type { OuterWrites } from './outer-writes.ts'
+import { withBareNames } from './parameter-names.ts'
 import { RecordedStatement } from './recorded-statement.ts'
 import {
   activateRevision3,
@@ -172,7 +173,7 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
   /** Runs a statement and ignores its result, which therefore cannot cause a conflict. */
   async exec(sql: string, params: Params = noParams, given: OperationSettings = {}): Promise<void> {
     const settings = knownOptions('exec', given, operationOptions)
-    const call = copyCall(sql, params, 'none')
+    const call = copyCall(sql, withBareNames(sql, params), 'none')
     await this.#enqueue(() => this.#run(call, settings))
   }
 
