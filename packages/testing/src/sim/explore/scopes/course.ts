@@ -1,17 +1,17 @@
 /** Scopes with peers that speak only the course's protocol, whose answers have no request id. */
 import type { NamedScope } from '../scope.ts'
 import {
-  courseOptions,
-  oneEntryPerMessage,
-  on,
-  step,
-  elect,
-  lingering,
-  write,
-  read,
   between,
-  ledByServer1,
+  courseOptions,
+  elect,
   figure37,
+  ledByServer1,
+  lingering,
+  on,
+  oneEntryPerMessage,
+  read,
+  step,
+  write,
 } from './vocabulary.ts'
 
 const withCoursePeers = { ...ledByServer1, options: courseOptions, coursePeers: ['2', '3'] }

@@ -2,16 +2,16 @@
 import type { NamedScope } from '../scope.ts'
 import {
   courseOptions,
-  members,
-  on,
-  step,
   elect,
   electWithoutEntries,
+  ledByServer1,
+  members,
+  on,
+  refusalsIn,
+  step,
+  transferTo,
   write,
   writeVia,
-  transferTo,
-  refusalsIn,
-  ledByServer1,
 } from './vocabulary.ts'
 
 const newCluster = { ...ledByServer1, preparation: [], termMax: 1 }

@@ -2,19 +2,19 @@
 import type { Action } from '../actions.ts'
 import type { NamedScope } from '../scope.ts'
 import {
+  between,
+  changeTo,
+  elect,
+  ledByServer1,
   libraryOptions,
+  lingering,
   members,
   on,
+  refusalsIn,
   step,
-  elect,
-  lingering,
+  transferTo,
   write,
   writeVia,
-  transferTo,
-  changeTo,
-  refusalsIn,
-  between,
-  ledByServer1,
 } from './vocabulary.ts'
 
 const timeoutMs = libraryOptions.electionTimeoutMinMs as number

@@ -1,21 +1,21 @@
 /** Scopes for joint consensus (§4.3), learners (§4.2.1), and servers with new data directories. */
 import type { NamedScope } from '../scope.ts'
 import {
+  anyOf,
+  between,
+  changeTo,
+  elect,
+  ledByServer1,
   libraryOptions,
-  oneEntryPerMessage,
+  lingering,
   members,
   on,
+  oneEntryPerMessage,
+  read,
+  refusalsIn,
   step,
-  elect,
-  lingering,
   write,
   writeVia,
-  read,
-  changeTo,
-  refusalsIn,
-  between,
-  anyOf,
-  ledByServer1,
 } from './vocabulary.ts'
 
 const withLearner = { ...ledByServer1, configuration: members('123', '4') }

@@ -1,23 +1,23 @@
 /** Scopes for commit offers, with which a follower commits before its leader. */
 import type { NamedScope } from '../scope.ts'
 import {
+  anyOf,
+  between,
+  changeTo,
+  elect,
+  figure37,
+  ledByServer1,
   libraryOptions,
-  oneEntryPerMessage,
+  lingering,
   members,
   on,
+  oneEntryPerMessage,
+  queryTo,
+  read,
+  refusalsIn,
   step,
-  elect,
-  lingering,
   write,
   writeVia,
-  read,
-  queryTo,
-  changeTo,
-  refusalsIn,
-  between,
-  anyOf,
-  ledByServer1,
-  figure37,
 } from './vocabulary.ts'
 
 const offer = on('1', writeVia('2', 'a'))

@@ -1,18 +1,18 @@
 /** Scopes for reads without log entries (§6.4). */
 import type { NamedScope } from '../scope.ts'
 import {
+  between,
+  elect,
+  ledByServer1,
+  lingering,
   members,
   on,
+  queryTo,
+  read,
+  refusalsIn,
   step,
-  elect,
-  lingering,
   write,
   writeVia,
-  read,
-  queryTo,
-  refusalsIn,
-  between,
-  ledByServer1,
 } from './vocabulary.ts'
 
 export const readScopes: readonly NamedScope[] = [

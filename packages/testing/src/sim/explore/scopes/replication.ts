@@ -1,23 +1,23 @@
 /** Scopes for replication (§3.5), the commit rule (§3.6.2), and slow, full and lost disks. */
 import type { NamedScope } from '../scope.ts'
 import {
-  libraryOptions,
-  oneEntryPerMessage,
-  members,
-  on,
-  step,
+  anyOf,
+  between,
   elect,
   electWithoutEntries,
+  figure37,
+  ledByServer1,
+  libraryOptions,
   lingering,
+  members,
+  on,
+  oneEntryPerMessage,
+  read,
+  refusalsIn,
+  step,
+  transferTo,
   write,
   writeVia,
-  read,
-  transferTo,
-  refusalsIn,
-  between,
-  anyOf,
-  ledByServer1,
-  figure37,
 } from './vocabulary.ts'
 
 /** Server 1 has two uncommitted entries of term 1, and server 3 has just won term 2. */

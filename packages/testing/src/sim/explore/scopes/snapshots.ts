@@ -1,17 +1,17 @@
 /** Scopes for snapshots (§5.1). */
 import type { NamedScope } from '../scope.ts'
 import {
-  libraryOptions,
-  on,
-  step,
+  between,
+  changeTo,
   elect,
+  ledByServer1,
+  libraryOptions,
   lingering,
+  on,
+  refusalsIn,
+  step,
   write,
   writeVia,
-  changeTo,
-  refusalsIn,
-  between,
-  ledByServer1,
 } from './vocabulary.ts'
 
 /** A snapshot trims the whole log, and a follower queues at most one chunk. */
