@@ -3,6 +3,7 @@ import { describe, expect, test } from 'vitest'
 import { type ScopeDefinition, search } from '../../src/sim/explore/index.ts'
 import { allReductions, noReductions, type Reductions } from '../../src/sim/explore/scope.ts'
 import { namedScopes } from '../../src/sim/explore/scopes/index.ts'
+import { on, read } from '../../src/sim/explore/scopes/vocabulary.ts'
 import { fingerprintOf } from '../../src/sim/explore/server-fingerprint.ts'
 
 /** Searches a scope, and collects all that the guarantees are about: servers, disks and history. */
@@ -23,14 +24,22 @@ function situationsIn(scope: ScopeDefinition, reductions: Reductions) {
   return { states, situations: [...situations.values()].sort() }
 }
 
-const compared = [
-  'course-election',
-  'offer-disk-report',
-  'offer-change',
-  'read-deposed-leader',
-  'lease-late-vote',
-  'snapshot-election',
-].map((name) => namedScopes.find((scope) => scope.name === name) as ScopeDefinition)
+function named(name: string): ScopeDefinition {
+  return namedScopes.find((scope) => scope.name === name) as ScopeDefinition
+}
+
+const compared: readonly ScopeDefinition[] = [
+  named('course-election'),
+  named('offer-disk-report'),
+  named('offer-change'),
+  named('lease-late-vote'),
+  // With all their events, these two are too large for the full search.
+  {
+    ...named('read-deposed-leader'),
+    events: [[on('1', read(1)), on('1', read(2))], [on('3', 'timeout')]],
+  },
+  { ...named('snapshot-election'), events: [[on('1', 'snapshot'), on('2', 'timeout')]] },
+]
 
 const variants: [string, Reductions][] = [
   ['answersAtOnce', { ...noReductions, answersAtOnce: true }],
