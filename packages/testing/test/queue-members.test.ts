@@ -1,4 +1,5 @@
 /** A member adds jobs with the help of its own copy of the store, which can be stale. */
+import type { Store } from 'kontiki'
 import { expect, test } from 'vitest'
 import { delayMs, openMembers } from './member-stores.ts'
 import { none, numbers } from './queues.ts'
@@ -96,3 +97,19 @@ test('an add as an outage begins can be repeated, and later ones have no effect'
   await own.add(1, { id: first.jobId })
   expect(await queue.counts()).toEqual({ ...none, waiting: 2 })
 })
+
+test.each(['follower', 'leader'])(
+  'an add has no effect once a %s has noticed an outage',
+  async (role) => {
+    const { cluster, followerId, members, queue } = await openIdle()
+    const id = role === 'leader' ? (cluster.leader as string) : followerId
+    const own = (members[cluster.serverIds.indexOf(id)] as Store).queue('q')
+    await own.add('second', page)
+    cluster.partition([id])
+    await cluster.run(2500)
+    await expect(own.add(1)).rejects.toMatchObject({ code: 'TIMEOUT', outcome: 'notApplied' })
+    cluster.heal()
+    await cluster.run(3000)
+    expect(await queue.counts()).toEqual({ ...none, waiting: 1 })
+  },
+)

@@ -323,6 +323,11 @@ export abstract class StoreConnection {
     )
   }
 
+  /** Whether the store's member runs in this thread, and has a leader. */
+  get isMemberWithLeader(): boolean {
+    return this.#localReads?.hasLeader ?? false
+  }
+
   /** Reads a key from the local replica without a read index; null if it is probably stale. */
   guess(query: RangeRequest): RangeResult | null {
     const own = this.#seenRevision > 0 && !this.closed.aborted && this.#localReads?.guess(query)

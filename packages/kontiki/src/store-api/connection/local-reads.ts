@@ -52,6 +52,12 @@ export class LocalReads {
     this.#setTimer = after
   }
 
+  /** Whether the member is the leader, or follows one. */
+  get hasLeader(): boolean {
+    const { replica } = this.#member
+    return replica !== null && leaderIdOf(replica.state) !== null
+  }
+
   /** Returns null, or resolves with null, if the query must be sent to the leader instead. */
   read(
     query: StoreQuery,
@@ -77,8 +83,7 @@ export class LocalReads {
   guess(query: RangeRequest): RangeResult | null {
     const { replica } = this.#member
     if (query.keys.kind !== 'key' || problemOf(query) !== null || this.#isReadIndexSlow) return null
-    if (replica === null || leaderIdOf(replica.state) === null || this.#isExpired(query))
-      return null
+    if (replica === null || !this.hasLeader || this.#isExpired(query)) return null
     const { log } = replica.state
     const first = Math.max(
       replica.lastApplied + 1,

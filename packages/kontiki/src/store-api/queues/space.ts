@@ -182,10 +182,11 @@ export class StoreSpace {
    */
   async #refreshFromOwnCopy(): Promise<boolean> {
     const connection = this.#connection
-    const isMember = connection.leaderContact === null
+    // In an outage, the linearizable read holds back the job, so that a failed `add` has no effect.
+    if (!connection.isMemberWithLeader) return false
     const isOld = connection.runtime.now() - this.#readAtMs > statsRefresh.ageMsMax
     const wasRead = this.#readAtMs > -Infinity
-    if (!(isMember && wasRead && isOld && isFarFromFull(this.#stats))) return false
+    if (!(wasRead && isOld && isFarFromFull(this.#stats))) return false
     const settings = { consistency: 'stale', timeoutMs: staleRead.timeoutMs } as const
     const stats = await connection.askQuietly({ kind: 'stats' }, settings).catch(() => null)
     if (stats?.kind !== 'stats' || !isFarFromFull(stats)) return false
