@@ -155,7 +155,7 @@ describe.each(Object.entries(bottlenecks))('%s', (_name, bottleneck) => {
   })
 })
 
-test('a flood keeps the order of calls, costs no lock, and reports each outcome truly', async () => {
+test('a flood keeps the order of calls, costs no lock, and reports true outcomes', async () => {
   const load = await startLoad({ call: command(20) })
   for (let left = 3000; left > 0; left--) load.begin()
   const calls = await load.results()
