@@ -32,11 +32,14 @@ export function replayDigests(
     machines
       .filter(({ machine }) => machine.features?.active !== null)
       .map(({ name, machine, snapshots }) => {
-        const own = ownDigestOf(machine)
-        const found = own === undefined ? snapshots.computeDigest() : own
+        const { clockWatch } = machine
+        const read = <Digest>(hash: () => Digest): Digest =>
+          clockWatch?.isOn ? clockWatch.inspect(hash) : hash()
+        const own = read(() => ownDigestOf(machine))
+        const found = own === undefined ? read(() => snapshots.computeDigest()) : own
         if (found === null) return null
         const key = crc32(utf8Encode(`${name} ${own?.basis ?? 'snapshot'}`), 0)
-        const doubts = { isOfSnapshot: !own, hasReadClock: machine.clockWatch?.wasRead === true }
+        const doubts = { isOfSnapshot: !own, hasReadClock: clockWatch?.wasRead === true }
         return { name, key, digest: found.digest >>> 0, bytes: found.bytes, ...doubts }
       })
 }

@@ -45,6 +45,8 @@ export interface ClockWatch {
   /** Identifies the runtime, whose built-in functions the commands use. */
   runtimeId(): number
   run<Result>(command: () => Result): Result
+  /** Runs a function that reads the whole state, to find a `new Date()` that was only stored. */
+  inspect<Result>(readState: () => Result): Result
 }
 
 /** Larger snapshots are not compared, because they are hashed in one turn of the event loop. */
