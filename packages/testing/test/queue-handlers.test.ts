@@ -55,3 +55,15 @@ test('an onError that logs its arguments does not log the input', async () => {
   await cluster.until(() => lines.length > 0)
   expect(lines).toEqual(['down a { attempt: 1, isLast: false }'])
 })
+
+test("onError's third argument can serve as the attributes of a metric", async () => {
+  const { cluster, ada } = open()
+  const queue = ada.queue<{ file: string }>('q')
+  const attributes: Record<string, string | number | boolean | undefined>[] = []
+  await queue.add({ file: 'a.zip' }, { id: 'a' })
+  void queue.work(() => Promise.reject('down'), {
+    onError: (_, id, failed) => failed && attributes.push(failed, { id, ...failed }),
+  })
+  await cluster.until(() => attributes.length > 0)
+  expect(attributes[1]).toEqual({ id: 'a', attempt: 1, isLast: false })
+})

@@ -218,7 +218,7 @@ export class Queue<Input = unknown, Result = unknown, Value = unknown> {
    */
   work(
     handle: (input: Input, run: JobRun<Value>) => Result | Promise<Result>,
-    settings: WorkSettings<Input> = {},
+    settings: WorkSettings = {},
   ): Promise<void> {
     checkFunction('handle', handle ?? null)
     const worker = {
@@ -230,7 +230,7 @@ export class Queue<Input = unknown, Result = unknown, Value = unknown> {
       rules: workerConfigOf(settings),
       handle: handle as (input: unknown, run: JobRun) => unknown,
       encodeChanges: (changes: unknown) => this.#encodeChanges('changes', changes),
-      report: createErrorReporter(this.#access, settings.onError as WorkSettings['onError']),
+      report: createErrorReporter(this.#access, settings.onError),
     }
     const signals = [this.#access.connection.closed, settings.signal]
     return withAnySignal(signals, (stopped) => work(worker, stopped))

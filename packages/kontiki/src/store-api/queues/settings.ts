@@ -43,17 +43,18 @@ export interface JobSettings<Value = unknown> extends ProposeSettings {
 }
 
 /** What `onError` of a worker receives about a failed attempt. */
-export type FailedAttempt<Input = unknown> = {
+export type FailedAttempt = {
   /** The number of the attempt, from 1. */
   readonly attempt: number
   /** Whether this report is the one with which the job has become `failed`. */
   readonly isLast: boolean
   /** The input of the job; undefined if its stored record is not valid. It is not enumerable. */
-  readonly input?: Input | undefined
+  // biome-ignore lint/suspicious/noExplicitAny: programs pass this object as a record of primitives
+  readonly input?: any
 }
 
 /** Settings of `queue.work`. Times are seconds, or texts such as `500ms` and `5m`. */
-export interface WorkSettings<Input = unknown> {
+export interface WorkSettings {
   /** How many jobs this worker runs at a time. Default: 1. */
   readonly concurrency?: number | undefined
   /** How often a job may start. A crash counts, but a clean shutdown does not. Default: 5. */
@@ -76,9 +77,7 @@ export interface WorkSettings<Input = unknown> {
    * `{ attempt, isLast, input }`. An error of the worker itself, such as a full store, has neither.
    * Default: a process warning.
    */
-  readonly onError?:
-    | ((error: unknown, id?: string, failed?: FailedAttempt<Input>) => void)
-    | undefined
+  readonly onError?: ((error: unknown, id?: string, failed?: FailedAttempt) => void) | undefined
 }
 
 /** Settings of `queue.get`. */
@@ -171,7 +170,7 @@ export interface WorkerConfig {
   readonly graceMs: number
 }
 
-export function workerConfigOf<Input>(settings: WorkSettings<Input>): WorkerConfig {
+export function workerConfigOf(settings: WorkSettings): WorkerConfig {
   const times = ['backoff', 'ttl', 'timeLimit', 'grace']
   checkNames('work', settings, ['concurrency', 'attempts', ...times, 'signal', 'onError'])
   const { concurrency = 1, attempts = 5, backoff = 5, ttl = 10, timeLimit, grace = 0 } = settings
