@@ -62,6 +62,6 @@ test.each([
   vi.spyOn(UpdateTurns.prototype, 'shouldCheckPriority').mockReturnValue(false)
   const { result, tookMs } = await callBesideImport(call)
   expect(result).toMatchObject({ code: 'TIMEOUT', outcome: 'notApplied' })
-  expect(result.message).toContain('other changes of the job came first')
+  expect(String(result)).toContain('other changes of the job came first')
   expect(tookMs).toBeLessThan(limit.timeoutMs + 200)
 })
