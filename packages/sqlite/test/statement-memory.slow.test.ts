@@ -85,10 +85,13 @@ test.each([
   const program = `import { Connection } from ${built}
     const connection = new Connection(':memory:')
     const large = Buffer.alloc(1e6)
+    const recent = []
     const before = process.memoryUsage.rss()
     let peak = before
     for (let i = 0; i < ${count}; i++) {
-      ${step}
+      // Like a cache, keep each result until it has survived some minor collections.
+      recent[i % 100] = ${step}
+      globalThis.garbage = Array(10_000).fill(i)
       await new Promise(setImmediate)
       peak = Math.max(peak, process.memoryUsage.rss())
     }
