@@ -65,6 +65,22 @@ test('a member that has missed the deletion of data does not refuse a job', asyn
   expect(await result).toMatchObject({ added: true })
 })
 
+test('addAll sends more large jobs at a time while the answers are prompt', async () => {
+  const { cluster, own, world } = await openIdle(2_000_000_000)
+  world.connections.options = { ...world.connections.options, delayMs: () => 10 }
+  const pulledAtMs: number[] = []
+  function* jobs() {
+    for (const n of numbers(60)) {
+      pulledAtMs.push(cluster.nowMs)
+      yield { input: `${n}`.padEnd(50_000) }
+    }
+  }
+  await own.addAll(jobs())
+  const withinRoundTrip = (ms: number) => pulledAtMs.filter((at) => at >= ms && at < ms + 19).length
+  // The first limit has room for 11 of these jobs.
+  expect(Math.max(...pulledAtMs.map(withinRoundTrip))).toBeGreaterThan(15)
+})
+
 test.each(['replaced', 'cancelled'])(
   'replace works if its member has not seen that the job was %s',
   async (kind) => {

@@ -12,8 +12,11 @@ import { StoreSpace } from './space.ts'
 /** The most jobs that `addAll` has in flight. */
 const pendingAddsMax = defineLimit('queue.pendingAddsMax', 256, 2)
 
-/** `addAll` also waits while this much is in flight, so that a slow link causes no timeout. */
-const pendingBytesMax = 512 * 1024
+/**
+ * `addAll` also limits its bytes in flight, so that a slow link causes no timeout. Each job that is
+ * answered within `promptMs` raises the limit by its size.
+ */
+const bytesInFlight = { firstLimit: 512 * 1024, promptMs: 100 }
 
 /** A transaction takes no further job once it writes this much, so that it fits a small quota. */
 const sliceBytes = defineLimit('queue.sliceBytes', 16 * 1024, 1)
@@ -73,6 +76,7 @@ export async function addEach<Job>(
   const calls: Promise<AddResult>[] = []
   const pending: { readonly call: Promise<unknown>; readonly bytes: number }[] = []
   let pendingBytes = 0
+  let pendingBytesMax = bytesInFlight.firstLimit
   let hasFailed = false
   const feed = async (fail: (error: unknown) => void): Promise<void> => {
     for await (const job of jobs) {
@@ -81,7 +85,10 @@ export async function addEach<Job>(
       const call = add(job, (size) => {
         bytes = size
       })
-      call.catch(fail)
+      const promptUntilMs = deadline.clock.now() + bytesInFlight.promptMs
+      call.then(() => {
+        if (deadline.clock.now() < promptUntilMs) pendingBytesMax += bytes
+      }, fail)
       calls.push(call)
       pending.push({ call, bytes })
       pendingBytes += bytes
