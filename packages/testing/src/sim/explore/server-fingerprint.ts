@@ -158,12 +158,16 @@ function privateContentOf(object: object): readonly unknown[] | null {
   if (object instanceof Set) return [...object].sort()
   if (object instanceof LegacyCredit) return object.counts
   if (object instanceof ConfigurationHistory) return [object.newestIndex, object.previous]
-  if (object instanceof Log) {
-    const { baseIndex, baseTerm, tailIndex, lastIndex, stored } = object
-    return [baseIndex, baseTerm, tailIndex, stored, object.slice(tailIndex, lastIndex + 1)]
-  }
+  if (object instanceof Log) return contentOfLog(object)
   if (!(object instanceof Fifo)) return null
   const items = object.takeAll()
   for (const item of items) object.push(item)
   return items
+}
+
+function contentOfLog(log: Log): readonly unknown[] {
+  const { baseIndex, tailIndex, lastIndex, stored } = log
+  // `stored` keeps the terms of the entries before the tail in a private field.
+  const terms = Array.from({ length: tailIndex - baseIndex }, (_, at) => log.termAt(baseIndex + at))
+  return [baseIndex, terms, stored, log.slice(tailIndex, lastIndex + 1)]
 }
