@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest'
 import { type ScopeDefinition, search } from '../../src/sim/explore/index.ts'
 import { allReductions, noReductions, type Reductions } from '../../src/sim/explore/scope.ts'
 import { namedScopes } from '../../src/sim/explore/scopes/index.ts'
-import { on, read } from '../../src/sim/explore/scopes/vocabulary.ts'
+import { between, on, read } from '../../src/sim/explore/scopes/vocabulary.ts'
 import { fingerprintOf } from '../../src/sim/explore/server-fingerprint.ts'
 
 /** Searches a scope, and collects all that the guarantees are about: servers, disks and history. */
@@ -33,7 +33,15 @@ const compared: readonly ScopeDefinition[] = [
   named('offer-disk-report'),
   named('offer-change'),
   named('lease-late-vote'),
-  // With all their events, these two are too large for the full search.
+  // Here time passes, so the timers are part of the state.
+  named('lease-expiry'),
+  // With all their events, the remaining scopes are too large for the full search.
+  // In this one, a crash loses the answers that wait for a save.
+  {
+    ...named('votes-restart'),
+    events: [[on('1', 'timeout')], [on('13', 'restart')]],
+    loses: between('2', '13'),
+  },
   {
     ...named('read-deposed-leader'),
     events: [[on('1', read(1)), on('1', read(2))], [on('3', 'timeout')]],
