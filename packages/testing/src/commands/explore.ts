@@ -175,6 +175,7 @@ function replayFile(command: Command, scope: ScopeDefinition, file: string): num
   console.log(trace.join('\n'))
   if (impossibleStep !== null) {
     console.log(`stopped      the next step is not possible: ${printable(impossibleStep)}`)
+    console.log('             (a trace needs the --scope or the bounds of its search)')
     return exitStatus.incomplete
   }
   if (breach !== null) {

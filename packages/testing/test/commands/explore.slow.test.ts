@@ -26,6 +26,9 @@ test('the saved output of a violation can be replayed, also as PowerShell saves 
   const { status, stdout } = explore(...scope, '--replay', file)
   expect(stdout).toMatch(/^broken +Committed entries are on a majority/m)
   expect(status).toBe(1)
+  const withoutScope = explore('--replay', file)
+  expect(withoutScope.stdout).toContain('a trace needs the --scope')
+  expect(withoutScope.status).toBe(3)
 })
 
 test('the manual lists every scope', () => {
