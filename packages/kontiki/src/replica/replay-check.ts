@@ -21,6 +21,10 @@ const remedyAfterWarning =
   'the next snapshot makes the change final; if it is a mistake, correct the program, or roll it ' +
   'back if that is still possible, and start it once with snapshots.acceptChangedReplay set to true'
 
+const noteOfAcceptance =
+  'the member accepts this state because snapshots.acceptChangedReplay is true, and the next ' +
+  'snapshot makes the change final; remove that setting after this start'
+
 /** Decides whether a changed replay stops the server or causes a warning. */
 export class ReplayCheck {
   readonly runtime: number
@@ -74,7 +78,7 @@ export class ReplayCheck {
     if (this.canStop(before) && (isChangedRule || this.#acceptsChanges === false)) {
       throw new ReplayChanged(`${problem}; ${remedyAfterStop}`)
     }
-    return `${problem}; ${remedyAfterWarning}`
+    return `${problem}; ${this.#acceptsChanges ? noteOfAcceptance : remedyAfterWarning}`
   }
 
   #likelyCause({ runtime }: ReplayRecord, changed: readonly MachineDigest[]): string {
