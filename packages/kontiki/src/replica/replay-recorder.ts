@@ -106,11 +106,17 @@ export class ReplayRecorder {
   postponeSnapshot(request: InstallSnapshotRequest): Message {
     const { from, to, term, snapshot } = request
     const { log, currentTerm } = this.#parts.state
+    // The core does not install the snapshot in these cases.
+    if (term < currentTerm || log.matches(snapshot.lastIndex, snapshot.lastTerm)) return request
     const record = this.#unchecked.findLast((one) => {
       const isCovered = one.index < snapshot.lastIndex && one.term <= snapshot.lastTerm
       return isCovered && log.matches(one.index, one.term) && this.#replayCheck.canStop(one)
     })
-    if (record === undefined || term < currentTerm) return request
+    if (record === undefined) {
+      // No replay will reach these records, and a full disk can delay the snapshot without limit.
+      this.#keepUnchecked(this.#unchecked.filter(({ index }) => index > snapshot.lastIndex))
+      return request
+    }
     return {
       kind: 'appendEntriesRequest',
       from,

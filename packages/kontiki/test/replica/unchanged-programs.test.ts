@@ -82,7 +82,7 @@ const RealDate = Date
 
 test.each<[string, () => unknown]>([
   ['Date.now()', () => Date.now()],
-  ['arithmetic with new Date()', () => +new Date()],
+  ['arithmetic with new Date()', () => (new Date() as never) / 1000],
   ['new Date() as text', () => `${new Date()}`],
   ['new Date() in JSON', () => JSON.stringify(new Date())],
   ['the start of today', () => new Date().setHours(0, 0, 0, 0)],
