@@ -2,7 +2,13 @@
 import type { CallRequest, Ticket } from '../engine/requests.ts'
 import type { TrialEnd } from '../engine/trial.ts'
 import { encode } from '../engine/values.ts'
-import { defaultTrialTimeoutMs, type TrialHost, type Trials, tooMuchWork } from './trials.ts'
+import {
+  beganTooLate,
+  defaultTrialTimeoutMs,
+  type TrialHost,
+  type Trials,
+  tooMuchWork,
+} from './trials.ts'
 
 /** The most unbounded statements to try. It is low, because each one restarts the procedure. */
 const unboundedStatementsMax = 10
@@ -25,6 +31,7 @@ export class CallTrials {
       .catch(() => null)
       .finally(() => this.#runningTrials.delete(request.ticket))
     // Only a timeout fails the trial. Any other failure is reported when the entry is applied.
+    if (end === beganTooLate) return end
     return end === null || (end[0] === 'fatal' && end[1] !== 'TOO_MUCH_WORK') ? ['passed'] : end
   }
 

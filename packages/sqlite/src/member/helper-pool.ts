@@ -3,9 +3,11 @@
  * end of its process can stop a running statement.
  */
 
+import { KontikiError } from 'kontiki'
 import { type CallClock, onAbort, packageFile } from 'kontiki/internal/library'
 import type { DatabaseDefinition } from '../engine/definition.ts'
 import { SqlError } from '../engine/errors.ts'
+import { AdmissionQueue, overloadText } from './admission-queue.ts'
 import type { Reply } from './helper-jobs.ts'
 import { HelperProcess } from './helper-process.ts'
 import type { Jobs } from './jobs.ts'
@@ -47,8 +49,7 @@ export class HelperPool {
   readonly #helpers = new Set<Helper>()
   readonly #idleHelpers = new Map<Helper, () => void>()
   readonly #readingHelpers = new Set<Helper>()
-  /** The queries beyond `queriesMax`. */
-  readonly #slotWaiters = new Waiters<void>()
+  readonly #queries: AdmissionQueue
   /** The queries that may run, but have found no idle helper. They get null at the close. */
   readonly #helperWaiters = new Waiters<Helper | null>()
   /** The number of helpers that are starting for those queries. */
@@ -59,12 +60,12 @@ export class HelperPool {
    * would wait for a new process, and a leader that applies entries late hands over its leadership.
    */
   #applier: Helper | null = null
-  #queryCount = 0
   #isClosed = false
 
   constructor(create: () => Helper, clock: CallClock) {
     this.#createHelper = create
     this.#clock = clock
+    this.#queries = new AdmissionQueue(queriesMax, clock)
   }
 
   /** Runs a job without queueing, and retries once if its helper is killed. `signal` aborts it. */
@@ -98,12 +99,19 @@ export class HelperPool {
     signal: AbortSignal,
   ): Promise<ReturnType<Jobs['read']>> {
     signal.throwIfAborted()
-    if (this.#queryCount < queriesMax) this.#queryCount += 1
-    else await this.#slotWaiters.wait(signal)
+    const [[, , , timeoutMs]] = args
+    const turn = this.#queries.join(timeoutMs)
+    const stopListening = onAbort(signal, turn.giveUp)
     try {
+      await turn.ready
       return await this.run(['read', ...args], signal)
+    } catch (error) {
+      const isTimeout = error instanceof KontikiError && error.code === 'TIMEOUT'
+      if (!isTimeout || !turn.hasMostlyWaited()) throw error
+      throw new KontikiError('TIMEOUT', 'notApplied', `${error.message}: ${overloadText}`)
     } finally {
-      if (!this.#slotWaiters.serve()) this.#queryCount -= 1
+      stopListening()
+      turn.leave()
     }
   }
 

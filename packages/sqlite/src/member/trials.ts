@@ -10,13 +10,13 @@
 import { readdirSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { removeFileSync, removePath } from 'kontiki/internal/disk'
-import { sleep } from 'kontiki/internal/library'
 import type { DriverName } from '../engine/driver.ts'
 import { Engine } from '../engine/engine.ts'
 import type { Procedures } from '../engine/procedures.ts'
 import type { Place, Ticket, TrialRequest } from '../engine/requests.ts'
 import type { Runtime } from '../engine/runtime.ts'
 import { Trial, type TrialEnd } from '../engine/trial.ts'
+import { AdmissionQueue, overloadText, type Turn } from './admission-queue.ts'
 import type { HelperPool, LentProcess } from './helper-pool.ts'
 import { requireFile } from './jobs.ts'
 
@@ -38,6 +38,8 @@ export const defaultTrialTimeoutMs = 30_000
 const graceMsMin = 250
 const graceMsMax = 2000
 const copiedBytesPerMs = 50_000
+/** For this long, a slow write that has passed its trial extends the grace period of writes. */
+const slowWriteMemoryMs = 10_000
 /** A trial is rolled back if its client sends no statement for this long. */
 const idleTimeoutMs = 10_000
 const copiesMax = 2
@@ -47,6 +49,7 @@ const copyFilePrefix = 'trial-'
 class Session {
   readonly ticket: Ticket
   readonly place: Place
+  readonly isWrite: boolean
   /** Resolves when this session closes, with the answer for any request still in progress. */
   readonly interrupted: Promise<TrialEnd>
   interrupt!: (end: TrialEnd) => void
@@ -56,6 +59,8 @@ class Session {
   run: ((request: TrialRequest) => TrialEnd | Promise<TrialEnd>) | null = null
   /** The request in progress, kept so that a client's retry gets the same answer. */
   request: { readonly key: string; readonly end: Promise<TrialEnd> } | null = null
+  /** The session's place in the queue for the file or for a copy, during its first request. */
+  turn: Turn | null = null
   isRunning = false
   /** Whether other work waits for SQLite's write lock, which this session has or will get. */
   isBlockingOthers = false
@@ -63,9 +68,10 @@ class Session {
   /** Cancels the timer that ends the session after its grace period, or when it is idle. */
   cancelTimer = (): void => {}
 
-  constructor(ticket: Ticket, place: Place) {
+  constructor({ kind, ticket, place }: TrialRequest) {
     this.ticket = ticket
     this.place = place
+    this.isWrite = kind === 'write'
     this.interrupted = new Promise((resolve) => {
       this.interrupt = resolve
     })
@@ -84,15 +90,17 @@ export class Trials {
   /** A separate connection for trials on the event loop, so queries never see their changes. */
   #ownConnection: { readonly engine: Engine; readonly trial: Trial } | null = null
   #lockHolder: Session | null = null
-  /** Resolves when all sessions that have asked for the lock have returned it. */
-  #queueEnd: Promise<void> = Promise.resolve()
-  #queuedSessions = 0
-  #copyCount = 0
+  readonly #fileQueue: AdmissionQueue
+  readonly #copyQueue: AdmissionQueue
+  /** The slowest write that has recently passed its trial within `graceMsMax`. */
+  #slowWrite = { spentMs: 0, expiresAt: 0 }
   /** The last ticket whose helper was killed from outside, so that it is retried only once. */
   #lastKilledTicket: Ticket | null = null
 
   constructor(host: TrialHost) {
     this.#host = host
+    this.#fileQueue = new AdmissionQueue(1, host.runtime)
+    this.#copyQueue = new AdmissionQueue(copiesMax, host.runtime)
     for (const name of readdirSync(host.directory)) {
       if (name.startsWith(copyFilePrefix)) removeFileSync(join(host.directory, name))
     }
@@ -107,7 +115,7 @@ export class Trials {
     if (from === 0 || session?.place !== place || session.request !== null) {
       this.end(ticket)
       if (from > 0) return ['again', place]
-      session = new Session(ticket, place)
+      session = new Session(request)
       this.#sessions.set(ticket, session)
     }
     const end = this.#runWithTimeout(session, request)
@@ -126,6 +134,7 @@ export class Trials {
 
   end(ticket: Ticket): void {
     const session = this.#sessions.get(ticket)
+    session?.turn?.giveUp()
     if (session !== undefined) this.#close(session)
   }
 
@@ -141,7 +150,10 @@ export class Trials {
   async #runWithTimeout(session: Session, request: TrialRequest): Promise<TrialEnd> {
     const timeoutMs = Math.min(request.timeoutMs, 2 ** 31 - 1)
     const { runtime } = this.#host
-    const tooLate = (): void => this.#close(session, timeoutOutcome(session, timeoutMs))
+    const tooLate = (): void => {
+      session.turn?.giveUp()
+      this.#close(session, timeoutOutcome(session, timeoutMs))
+    }
     const cancelTimer = session.runsSynchronously ? null : runtime.after(timeoutMs, tooLate)
     session.cancelTimer()
     const work = this.#runInSession(session, request).catch((error): TrialEnd => {
@@ -161,6 +173,8 @@ export class Trials {
     cancelTimer?.()
     session.cancelTimer()
     session.request = null
+    session.turn = null
+    if (session.isWrite && end[0] === 'passed') this.#notePassedWrite(session)
     const goesOn = (end[0] === 'result' || end[0] === 'failed') && !session.isBlockingOthers
     if (!goesOn) this.#close(session)
     else session.cancelTimer = runtime.after(idleTimeoutMs, () => this.#close(session), true)
@@ -169,7 +183,8 @@ export class Trials {
 
   async #runInSession(session: Session, request: TrialRequest): Promise<TrialEnd> {
     if (session.run === null) {
-      await (session.place === 'copy' ? this.#openCopy(session) : this.#openInFile(session))
+      if (session.place === 'copy') await this.#openCopy(session, request)
+      else await this.#openInFile(session, request)
     }
     if (session.isClosed || session.run === null) return ['again', session.place]
     const { trialTimeoutMs = defaultTrialTimeoutMs, runtime } = this.#host
@@ -190,21 +205,32 @@ export class Trials {
     }
   }
 
+  #notePassedWrite({ spentMs }: Session): void {
+    if (spentMs < this.#slowWriteMs() || spentMs > graceMsMax) return
+    this.#slowWrite = { spentMs, expiresAt: this.#host.runtime.now() + slowWriteMemoryMs }
+  }
+
+  #slowWriteMs(): number {
+    return this.#host.runtime.now() < this.#slowWrite.expiresAt ? this.#slowWrite.spentMs : 0
+  }
+
   #startGracePeriod(session: Session): void {
     const bytes = statSync(this.#host.current().path, { throwIfNoEntry: false })?.size ?? 0
-    const graceMs = Math.min(Math.max(bytes / copiedBytesPerMs, graceMsMin), graceMsMax)
+    // Otherwise each of many slow writes would cost two processes and a copy of the database.
+    const usualMs = session.isWrite ? 2 * this.#slowWriteMs() : 0
+    const graceMs = Math.min(Math.max(bytes / copiedBytesPerMs, usualMs, graceMsMin), graceMsMax)
     session.cancelTimer = this.#host.runtime.after(graceMs, () =>
       this.#close(session, ['again', 'copy']),
     )
   }
 
-  /** Resolves when the session has SQLite's write lock, or is closed. Sessions get it in order. */
-  #openInFile(session: Session): Promise<void> {
+  /** Resolves when the session has SQLite's write lock, or is closed. */
+  #openInFile(session: Session, { timeoutMs }: TrialRequest): Promise<void> {
     this.yieldLock()
-    this.#queuedSessions += 1
+    const turn = this.#fileQueue.join(timeoutMs)
+    session.turn = turn
     return new Promise((opened, failed) => {
       const hold = async (): Promise<void> => {
-        this.#queuedSessions -= 1
         if (session.isClosed) return opened()
         const unlocked = new Promise<void>((unlock) => session.cleanUps.push(unlock))
         // Start the helper before taking the lock, because its start takes long.
@@ -212,24 +238,25 @@ export class Trials {
         else this.#useOwnConnection(session)
         const returned = this.#host.lock(() => Promise.resolve(opened()).then(() => unlocked))
         this.#lockHolder = session
-        session.isBlockingOthers = this.#queuedSessions > 0
+        session.isBlockingOthers = this.#fileQueue.hasWaitingJobs
         await returned
         this.#lockHolder = null
         // Waiting entries are applied before the next trial takes the lock.
         await new Promise<void>((resolve) => this.#host.runtime.soon(resolve))
       }
-      this.#queueEnd = this.#queueEnd.then(hold).catch(failed)
+      void turn.ready.then(hold).catch(failed).then(turn.leave)
     })
   }
 
-  async #openCopy(session: Session): Promise<void> {
+  async #openCopy(session: Session, { timeoutMs }: TrialRequest): Promise<void> {
     const { runtime } = this.#host
-    while (this.#copyCount >= copiesMax && !session.isClosed) await sleep(runtime, graceMsMin)
-    if (session.isClosed) return
+    const turn = this.#copyQueue.join(timeoutMs)
+    session.turn = turn
+    await turn.ready
+    if (session.isClosed) return turn.leave()
     const path = join(this.#host.directory, `${copyFilePrefix}${runtime.newId()}`)
-    this.#copyCount += 1
     session.cleanUps.push(async () => {
-      this.#copyCount -= 1
+      turn.leave()
       for (const ending of ['', '-journal']) await removePath(path + ending)
     })
     await this.#lendHelper(session).run(['moveToCopy', path])
@@ -280,8 +307,19 @@ export function tooMuchWork(setting: string, limitMs: number): TrialEnd {
   return ['fatal', 'TOO_MUCH_WORK', `${problem}: ${advice}`, null]
 }
 
-function timeoutOutcome({ isRunning }: Session, timeoutMs: number): TrialEnd {
-  if (isRunning) return tooMuchWork('timeoutMs', timeoutMs)
-  const reason = 'it waited for other writes, or for a copy of the database; raise timeoutMs'
+/** The end of a trial that was stopped after it had spent most of its timeout in a queue. */
+export const beganTooLate: TrialEnd = [
+  'fatal',
+  'TIMEOUT',
+  `the trial began too late, and has changed nothing: ${overloadText}`,
+  null,
+]
+
+function timeoutOutcome({ isRunning, turn }: Session, timeoutMs: number): TrialEnd {
+  const isOverload = turn?.hasMostlyWaited()
+  if (isRunning) return isOverload ? beganTooLate : tooMuchWork('timeoutMs', timeoutMs)
+  const reason = isOverload
+    ? overloadText
+    : 'it waited for other writes, or for a copy of the database; raise timeoutMs'
   return ['fatal', 'TIMEOUT', `the trial did not begin in time: ${reason}`, null]
 }

@@ -1,0 +1,90 @@
+/**
+ * Limits how many queries or trials run at once. Further jobs wait in the order of their arrival.
+ * In a lasting overload, each job would then begin just before its deadline, and be killed. So once
+ * that has happened, the job with the most time left goes first, until none waits any more. A burst
+ * that fits into its timeout keeps its order, and loses nothing.
+ */
+import { type CallClock, warnOnce } from 'kontiki/internal/library'
+
+/** This many jobs that have begun too late show an overload. */
+const lateStartsMin = 3
+
+/** Explains the timeout of a job that has mostly waited. */
+export const overloadText: string =
+  'the database is overloaded with slow statements; send fewer at once, or add an index'
+
+/** The place of one job in the queue. */
+export interface Turn {
+  /** Resolves when the job may begin, or has given up. */
+  readonly ready: Promise<void>
+  /** Whether the job has waited for longer than it has run. */
+  hasMostlyWaited(): boolean
+  /** Reports that the job has timed out, or was aborted. */
+  giveUp(): void
+  /** Must be called after `ready`, when the job has ended. */
+  leave(): void
+}
+
+interface Job {
+  readonly deadline: number
+  /** The time at which the job began; Infinity while it waits. */
+  beganAt: number
+  wake(): void
+}
+
+export class AdmissionQueue {
+  readonly #runningMax: number
+  readonly #clock: CallClock
+  readonly #running = new Set<Job>()
+  readonly #waiting = new Set<Job>()
+  /** The number of jobs that have begun too late since the queue was last empty. */
+  #lateStarts = 0
+
+  constructor(runningMax: number, clock: CallClock) {
+    this.#runningMax = runningMax
+    this.#clock = clock
+  }
+
+  get hasWaitingJobs(): boolean {
+    return this.#waiting.size > 0
+  }
+
+  join(timeoutMs: number): Turn {
+    const joinedAt = this.#clock.now()
+    const job: Job = { deadline: joinedAt + timeoutMs, beganAt: Infinity, wake: () => {} }
+    const ready = new Promise<void>((resolve) => {
+      job.wake = resolve
+    })
+    if (this.#running.size < this.#runningMax) this.#begin(job, joinedAt)
+    else this.#waiting.add(job)
+    const hasMostlyWaited = (): boolean => job.beganAt - joinedAt > this.#clock.now() - job.beganAt
+    const giveUp = (): void => {
+      if (this.#waiting.delete(job)) job.wake()
+      else if (hasMostlyWaited() && ++this.#lateStarts === lateStartsMin) {
+        warnOnce('KONTIKI_OVERLOADED', overloadText)
+      }
+    }
+    return { ready, hasMostlyWaited, giveUp, leave: () => this.#leave(job) }
+  }
+
+  #begin(job: Job, now: number): void {
+    this.#waiting.delete(job)
+    this.#running.add(job)
+    job.beganAt = now
+    job.wake()
+  }
+
+  #leave(job: Job): void {
+    if (!this.#running.delete(job)) return
+    const next = this.#nextJob()
+    if (next === undefined) this.#lateStarts = 0
+    else this.#begin(next, this.#clock.now())
+  }
+
+  #nextJob(): Job | undefined {
+    let [next] = this.#waiting
+    if (next === undefined || this.#lateStarts < lateStartsMin) return next
+    for (const job of this.#waiting) if (job.deadline > next.deadline) next = job
+    return next
+  }
+}
