@@ -6,6 +6,7 @@ import { decodeQuery } from '../src/engine/commands.ts'
 import { encodeError, malformed } from '../src/engine/values.ts'
 import { defineDatabase } from '../src/index.ts'
 import { HelperProcess } from '../src/member/helper-process.ts'
+import { defaultQueryMemoryBytesMax } from '../src/member/query-memory.ts'
 import { Copy, newFolder } from './copy.ts'
 
 beforeAll(async () => void (await provideDriver()), 900_000)
@@ -53,6 +54,17 @@ test.each([false, true])('the limit ends a transaction, thread: %s', async (thre
   await expect(transaction).rejects.toMatchObject(stopped)
   await db.run('INSERT INTO sizes VALUES (2)')
   expect(await db.all('SELECT size FROM sizes')).toEqual([{ size: 2 }])
+})
+
+test('a result of many small values needs little memory, and keeps its order', async () => {
+  const { db, file } = new Copy({ migrations, queryMemoryBytesMax: defaultQueryMemoryBytesMax / 4 })
+  await db.ready()
+  const sql = `SELECT 1000 * (a.rowid - 1) + b.rowid, x'01', x'02', x'03'
+    FROM t a CROSS JOIN t b LIMIT 150000`
+  const [, rows] = await file.read([sql, [], false, 60_000], 32e6)
+  expect(rows.findIndex(([n], i) => n !== i + 1)).toBe(-1)
+  expect(rows[0]).toEqual([1, Buffer.of(1), Buffer.of(2), Buffer.of(3)])
+  expect(rows.length).toBe(150_000)
 })
 
 test('a write has no limit, in its trial or as a log entry', async () => {
@@ -104,5 +116,5 @@ test('a client drops the ids for a server of an earlier release', async () => {
   })
   const db = new Database({ ...copy.route, query }, [])
   for (const n of [1, 2, 3]) expect(await db.get('SELECT ? AS n', [n])).toEqual({ n })
-  expect(query).toHaveBeenCalledTimes(4)
+  expect(query.mock.calls.filter(([bytes]) => bytes.length > 0)).toHaveLength(4)
 })

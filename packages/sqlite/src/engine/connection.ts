@@ -216,21 +216,25 @@ export class Connection {
     params: unknown,
     bytesMax: number,
     rowsMax: number = Infinity,
+    takeChunk?: ChunkTaker,
   ): PackedTable {
     const values = valuesOf(statement, params)
     try {
-      return this.#run(statement, values, bytesMax, rowsMax)
+      this.functions.stored = statement.storedFunctions
+      if (!statement.isRead) return this.#runWrite(statement, values, bytesMax, rowsMax)
+      return [columnsOf(statement), rowsOf(statement, values, bytesMax, rowsMax, takeChunk), 0, 0]
     } finally {
       statement.prepared.release(values)
     }
   }
 
-  #run(statement: Statement, values: SqlValue[], bytesMax: number, rowsMax: number): PackedTable {
+  #runWrite(
+    statement: Statement,
+    values: SqlValue[],
+    bytesMax: number,
+    rowsMax: number,
+  ): PackedTable {
     const { prepared, verb } = statement
-    this.functions.stored = statement.storedFunctions
-    if (statement.isRead) {
-      return [columnsOf(statement), rowsOf(statement, values, bytesMax, rowsMax), 0, 0]
-    }
     if (!rowChangingVerbs.includes(verb)) {
       prepared.run(...values)
       this.hasChangedSchema ||= verb !== 'pragma'
@@ -442,14 +446,21 @@ function columnsOf({ prepared: { columns, types }, isTyped }: Statement): readon
   return isTyped ? columns.map((name, i) => `${name}\0${types[i]}`) : columns
 }
 
+/** Receives the leading rows of a large result, chunk by chunk. The result keeps only the rest. */
+type ChunkTaker = (rows: SqlValue[][]) => void
+
+const chunkBytes = 16 * 1024
+
 function rowsOf(
   { prepared: from, isTyped }: Statement,
   values: SqlValue[],
   bytesMax: number,
   most: number,
+  takeChunk?: ChunkTaker,
 ): SqlValue[][] {
   const rows: SqlValue[][] = []
   let bytes = 0
+  let takenBytes = 0
   for (const row of most === 1 ? [from.get(...values)] : from.iterate(...values)) {
     if (row === undefined || most === 0) continue
     for (let i = 0; i < row.length; i++) {
@@ -459,6 +470,9 @@ function rowsOf(
     }
     if (bytes > bytesMax) throw tooLarge(bytesMax)
     rows.push(row)
+    if (takeChunk === undefined || bytes < takenBytes + chunkBytes) continue
+    takeChunk(rows.splice(0))
+    takenBytes = bytes
   }
   return rows
 }

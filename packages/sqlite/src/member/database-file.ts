@@ -45,6 +45,7 @@ import { JobQueue, withSystemCode } from './job-queue.ts'
 import { filePragmas, walBytesMax } from './jobs.ts'
 import { QueryGate } from './query-gate.ts'
 import { RequestServer } from './request-server.ts'
+import { joinChunks } from './row-chunks.ts'
 import { type PinnedFile, snapshotChunks } from './snapshot-chunks.ts'
 
 /** The time limit of a query, because a running query keeps the write-ahead log from shrinking. */
@@ -561,7 +562,8 @@ export class DatabaseFile implements DiskState {
       if (this.#failureConfirmations.end !== null) {
         await Promise.race([this.#failureConfirmations.end, once(stop.signal, 'abort')])
       }
-      const read = (): Promise<PackedTable> => current.helpers.read([query, bytesMax], stop.signal)
+      const read = (): Promise<PackedTable> =>
+        current.helpers.read([query, bytesMax, true], stop.signal).then(joinChunks)
       return await this.#queryGate.pass(read, timeoutMs / 2)
     } catch (error) {
       this.#checkOpen()

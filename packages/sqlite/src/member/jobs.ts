@@ -26,6 +26,7 @@ import { checkFile, copyMigrationHistory, prepareFile } from '../engine/imported
 import { copyBuilds, readBuilds } from '../engine/notes.ts'
 import { encode, encodeError, type PackedTable } from '../engine/values.ts'
 import { mapPages, type PageMap } from './page-map.ts'
+import { type ChunkedTable, collectChunks } from './row-chunks.ts'
 
 /** A larger write-ahead log is copied into the database, and cut to this size. */
 export const walBytesMax: number = 16 * 1024 * 1024
@@ -78,7 +79,8 @@ export class Jobs {
     return this.#resultOf(entry) ?? (this.#engine.commit([entry], [failure])[0] as Uint8Array)
   }
 
-  read([sql, params, isFirstOnly]: Query, bytesMax: number): PackedTable {
+  /** Runs a query. A running server of an earlier release does not pass `acceptsChunks`. */
+  read([sql, params, isFirstOnly]: Query, bytesMax: number, acceptsChunks = false): ChunkedTable {
     if (this.#engine.runtime.isSimulated) {
       // Use the engine's connection: only it has the simulated clock, and limits a query's work.
       this.#engine.connection.refresh()
@@ -90,7 +92,10 @@ export class Jobs {
     connection.own('BEGIN').run()
     try {
       connection.refresh()
-      return connection.run(connection.query(sql), params, bytesMax, isFirstOnly ? 1 : Infinity)
+      const statement = connection.query(sql)
+      const rowsMax = isFirstOnly ? 1 : Infinity
+      if (!acceptsChunks) return connection.run(statement, params, bytesMax, rowsMax)
+      return collectChunks((take) => connection.run(statement, params, bytesMax, rowsMax, take))
     } catch (error) {
       throw deterministicError(error) ?? error
     } finally {
