@@ -1,18 +1,28 @@
 /**
  * Sends the queries of a program that has no copy of the database. The client repeats a request
  * whose answer is late, so each query has an id, by which a server recognises the repeat.
+ *
+ * The client also leaves a server that stays silent, and would start a slow query on a second one.
+ * So empty queries accompany a slow one. A server that is dead, frozen or lagging answers neither.
  */
 import type { KontikiError, QuerySettings } from 'kontiki'
 import { withQueryId } from '../engine/commands.ts'
+import { repeat } from '../engine/runtime.ts'
 import { decodeResponse, type PackedTable } from '../engine/values.ts'
-import { needsLegacyFormat, type Route, startDeadline } from './route.ts'
+import { latestIndex, needsLegacyFormat, type Route, startDeadline } from './route.ts'
 
 /** For this long after a server of an earlier release has refused an id, queries have none. */
 const legacyFormatMs = 10_000
+/** Well below the default of the client's `attemptTimeoutMs`. */
+const pingEveryMs = 150
+/** Keeps pings from piling up while a query without a timeout waits for a cluster that is down. */
+const pingTimeoutMs = 2000
 
 export class RemoteQueries {
   readonly #route: Route
   #legacyFormatUntil = Number.NEGATIVE_INFINITY
+  /** The time of the last ping for each consistency, since that decides which server is asked. */
+  readonly #pingedAt = new Map<QuerySettings['consistency'], number>()
 
   constructor(route: Route) {
     this.#route = route
@@ -32,6 +42,22 @@ export class RemoteQueries {
   }
 
   async #send(bytes: Uint8Array, settings: QuerySettings): Promise<PackedTable> {
-    return decodeResponse(await this.#route.query(bytes, settings)) as PackedTable
+    // A new client sends one request at a time until it has an answer, which would hold back pings.
+    if (!this.#pingedAt.has(settings.consistency)) this.#ping(settings)
+    const stopPings = repeat(this.#route.runtime, pingEveryMs, () => this.#ping(settings))
+    try {
+      return decodeResponse(await this.#route.query(bytes, settings)) as PackedTable
+    } finally {
+      stopPings()
+    }
+  }
+
+  /** Sends an empty query, unless one has just been sent. */
+  #ping(settings: QuerySettings): void {
+    const now = this.#route.runtime.now()
+    if (now < (this.#pingedAt.get(settings.consistency) ?? -Infinity) + pingEveryMs / 2) return
+    this.#pingedAt.set(settings.consistency, now)
+    const timeoutMs = Math.min(settings.timeoutMs ?? this.#route.timeoutMs, pingTimeoutMs)
+    latestIndex(this.#route, { ...settings, timeoutMs }).catch(() => {})
   }
 }
