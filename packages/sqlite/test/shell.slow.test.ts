@@ -1,5 +1,7 @@
 /** `kontiki sql` with scripts as people save them, and with the text of sqlite3's `.dump`. */
+import { once } from 'node:events'
 import { join } from 'node:path'
+import type { Readable } from 'node:stream'
 import { type Ended, freePorts, Program } from '@kontiki/testing/internal/process'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { provideDriver } from '../../../scripts/sqlite/driver.ts'
@@ -16,13 +18,15 @@ async function start(migrations: string[] = []) {
   const db = await openDatabase({ ...place, migrations, timeoutMs: 60_000 })
   onTestFinished(() => db.close())
   await db.ready()
+  const startShell = (...args: string[]): Program =>
+    new Program([process.execPath, kontiki, 'sql', '--servers', address, ...args])
   const shell = (input: string | Buffer, ...args: string[]): Promise<Ended> => {
-    const program = new Program([process.execPath, kontiki, 'sql', '--servers', address, ...args])
+    const program = startShell(...args)
     program.child.stdin?.on('error', () => {}).end(input)
     return program.end(120_000)
   }
   const rows = async (sql: string) => (await db.table(sql)).rows
-  return { db, shell, rows }
+  return { db, shell, startShell, rows }
 }
 
 const failure = (problem: RegExp) => ({ status: 1, stderr: expect.stringMatching(problem) })
@@ -128,6 +132,32 @@ test("a full-text index loads from Python's dump, which has its rows twice", asy
   const body = search.replace('CREATE TABLE', `INSERT INTO "f" VALUES('hi');\nCREATE TABLE`)
   expect(await shell(plainDump(body))).toMatchObject({ status: 0, stderr: '' })
   expect(await rows("SELECT x FROM f('hi')")).toEqual([['hi']])
+})
+
+test.each([
+  ['a transaction', `${writers}; INSERT INTO writers VALUES(7); INSERT INTO books VALUES(7);`],
+  ['a dump', `INSERT INTO books VALUES(7); ${writers}; INSERT INTO writers VALUES(7);`],
+])('a program can wait for the output of the first statements of %s', async (_, rest) => {
+  const { startShell, rows } = await start()
+  const program = startShell()
+  const { stdin, stdout } = program.child
+  onTestFinished(() => void stdin?.end())
+  for (const sql of ['BEGIN TRANSACTION', books]) {
+    stdin?.write(`${sql};\n`)
+    await once(stdout as Readable, 'data')
+  }
+  stdin?.end(`${rest} COMMIT;\n`)
+  expect(await program.end(120_000)).toMatchObject({ status: 0, stderr: '' })
+  expect(await rows('SELECT * FROM books, writers')).toEqual([[7, 7]])
+})
+
+test('a truncated dump is reported as such, wherever it ends', async () => {
+  const { shell, rows } = await start()
+  for (const end of ['', 'CREATE TA']) {
+    const script = `BEGIN TRANSACTION;\n${books};\nINSERT INTO books VALUES(7);\n${end}`
+    expect(await shell(script)).toMatchObject(failure(/ends before its COMMIT/))
+  }
+  expect(await rows('PRAGMA table_info(books)')).toEqual([])
 })
 
 test('a script that only resembles a dump runs as written, and replaces nothing', async () => {

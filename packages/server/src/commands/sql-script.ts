@@ -109,7 +109,9 @@ export class StatementSplitter {
     const found: ScriptStatement[] = []
     this.#split(found)
     const [first] = tokensOf(this.#pending)
-    if (first !== undefined) found.push({ sql: this.#pending, line: this.#pendingLine })
+    if (first !== undefined) {
+      found.push({ sql: this.#pending, line: this.#pendingLine, isUnterminated: true })
+    }
     this.discard()
     return found
   }

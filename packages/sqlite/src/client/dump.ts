@@ -8,63 +8,21 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { type Driver, openDriver } from '../engine/driver.ts'
 import { codeOf, refusal, SqlError } from '../engine/errors.ts'
-import { writeBytesMax } from '../engine/pieces.ts'
 import type { Database } from './database.ts'
-import {
-  isSqlite3Statement,
-  isStatistics,
-  isTableDefinition,
-  needsLoader,
-  objectOf,
-  selfContainedCheck,
-} from './dump-statements.ts'
-
-/** A statement without its semicolon, or a command of the shell such as `.tables`. */
-export interface ScriptStatement {
-  readonly sql: string
-  /** The line in which it begins, from 1. */
-  readonly line: number
-}
+import { type Dump, DumpReader, type ScriptStatement, sqlite3Format } from './dump-reader.ts'
+import { isStatistics, isTableDefinition, needsLoader, objectOf } from './dump-statements.ts'
 
 interface StatementToRun extends ScriptStatement {
   /** If the statement fails, roll back and call this. The script continues unless it rejects. */
   readonly recover?: (error: unknown) => Promise<void>
 }
 
-interface DumpFormat {
-  readonly header: readonly string[]
-  /** The size limit for loading the dump as one batch. */
-  readonly batchBytesMax: number
-  /** Whether the header shows that the script is a dump, which may then replace empty tables. */
-  readonly isCertain: boolean
-  /** Returns a check for the successive statements after the header. */
-  newCheck(): (sql: string) => boolean
-}
-
-const sqlite3Format: DumpFormat = {
-  header: ['PRAGMA foreign_keys=OFF', 'BEGIN TRANSACTION'],
-  // Half of the default limit of a command.
-  batchBytesMax: 512 * 1024,
-  isCertain: true,
-  newCheck: () => isSqlite3Statement,
-}
-
-const plainFormat: DumpFormat = {
-  header: ['BEGIN TRANSACTION'],
-  // Up to this size, the script could still turn out to be an ordinary transaction.
-  batchBytesMax: writeBytesMax,
-  isCertain: false,
-  newCheck: selfContainedCheck,
-}
-
 const headerRemedy = `if it is a whole dump, add the first line ${sqlite3Format.header[0]};`
 
-interface Dump {
-  readonly format: DumpFormat
-  /** The statements after the header that have been read. */
-  readonly body: readonly ScriptStatement[]
-  readonly rest: AsyncIterator<ScriptStatement>
-}
+/** After this pause, the input may come from a program that waits for its statement's output. */
+const inputPauseMs = 100
+/** After an error that a valid dump can cause, the rest of the input may pause for this long. */
+const dumpPauseMsMax = 3000
 
 /**
  * Loads a dump if the script begins with one. Yields the statements that remain for the caller to
@@ -74,59 +32,54 @@ export async function* loadLeadingDump(
   db: Database,
   script: AsyncGenerator<ScriptStatement>,
 ): AsyncGenerator<StatementToRun> {
-  const head: ScriptStatement[] = []
-  let format = sqlite3Format
-  let isDumpStatement = format.newCheck()
-  let bytes = 0
-  let isComplete = false
-  while (bytes <= format.batchBytesMax && !isComplete) {
-    const { done, value } = await script.next()
-    if (done) return yield* head
-    if (head.length === 0 && value.sql === plainFormat.header[0]) {
-      format = plainFormat
-      isDumpStatement = format.newCheck()
-    }
-    const expected = format.header[head.length]
-    isComplete = expected === undefined && value.sql === 'COMMIT'
-    head.push(value)
-    // Add the few bytes that a batch needs to frame each statement.
-    bytes += Buffer.byteLength(value.sql) + 16
-    if (isComplete || (expected ? value.sql === expected : isDumpStatement(value.sql))) continue
-    yield* head
-    return yield* script
-  }
-  const dump = { format, body: head.slice(format.header.length), rest: script }
-  if (bytes > format.batchBytesMax) await importDump(db, dump)
-  else if (format.isCertain || head.some(({ sql }) => needsLoader(sql))) await loadAsBatch(db, dump)
-  else yield* runOrLoad(db, head, dump)
+  const reader = new DumpReader(script)
+  await reader.readAhead(inputPauseMs)
+  const { finding, format, head, dump } = reader
+  const isForLoader = format.isCertain || head.some(({ sql }) => needsLoader(sql))
+  if (finding === 'largeDump') await importDump(db, dump)
+  else if (finding === 'smallDump' && isForLoader) await loadAsBatch(db, dump)
+  else if (format.isCertain) yield* head
+  else yield* runOrLoad(db, reader)
   yield* script
 }
 
 /** Yields a transaction as it is written. If that fails as a valid dump can, it is loaded. */
-function* runOrLoad(
-  db: Database,
-  transaction: readonly ScriptStatement[],
-  dump: Dump,
-): Generator<StatementToRun> {
+async function* runOrLoad(db: Database, reader: DumpReader): AsyncGenerator<StatementToRun> {
   let isLoaded = false
-  const recover = async (error: unknown): Promise<void> => {
-    if (!canHappenToDump(error)) throw error
-    await loadAsBatch(db, dump).catch((second: unknown) => {
-      if (!(second instanceof SqlError) || second.outcome !== 'notApplied') throw second
-      const problem = `${error.message}; the script does not load as a dump either`
-      throw new SqlError(error.code, `${problem}: ${second.message}`)
-    })
-    isLoaded = true
-  }
-  for (const statement of transaction) {
+  for (let i = 0; !isLoaded; i++) {
+    if (i === reader.head.length) await reader.readNext()
+    const statement = reader.head[i]
+    if (statement === undefined) return
+    const recover = async (error: unknown): Promise<void> => {
+      if (!canHappenToDump(error, statement)) throw error
+      await loadAfterError(db, reader, error)
+      isLoaded = true
+    }
     yield { ...statement, recover }
-    if (isLoaded) return
   }
 }
 
+async function loadAfterError(db: Database, reader: DumpReader, error: SqlError): Promise<void> {
+  await reader.readAhead(dumpPauseMsMax)
+  const { finding, dump } = reader
+  if (finding === 'noDump') throw error
+  if (finding === 'undecided') throw new SqlError(error.code, `${error.message}; ${headerRemedy}`)
+  if (finding === 'truncated') {
+    const problem = 'the script ends before its COMMIT, so nothing was loaded'
+    throw new SqlError(error.code, `${problem}; its first error was: ${error.message}`)
+  }
+  const load = finding === 'largeDump' ? importDump : loadAsBatch
+  await load(db, dump).catch((second: unknown) => {
+    if (!(second instanceof SqlError) || second.outcome !== 'notApplied') throw second
+    const problem = `${error.message}; the script does not load as a dump either`
+    throw new SqlError(error.code, `${problem}: ${second.message}`)
+  })
+}
+
 /** A dump can exceed a transaction, and its rows can refer to later rows and tables. */
-function canHappenToDump(error: unknown): error is SqlError {
+function canHappenToDump(error: unknown, { sql }: ScriptStatement): error is SqlError {
   if (!(error instanceof SqlError) || error.outcome !== 'notApplied') return false
+  if (needsLoader(sql)) return true
   const codes = ['TOO_LARGE', 'TOO_MUCH_WORK', 'SQLITE_CONSTRAINT_FOREIGNKEY']
   return codes.includes(error.code) || /no such table|foreign key mismatch/.test(error.message)
 }
