@@ -76,33 +76,57 @@ test('the lock of a stopped client is exclusive only until its lease ends', () =
 })
 
 /** Returns a queue whose phase of writes has lasted from 0 to `endMs`. `t/1` has the lock. */
-function afterWrites(endMs: number): WriteLockQueue {
+function afterWrites(endMs: number, clients = ['w']): WriteLockQueue {
   const queue = new WriteLockQueue()
-  queue.take(writes('w/1>0'), 0)
+  queue.take(transaction('t/0'), 0)
+  for (const client of clients) queue.take(writes(`${client}/1>0`), 0)
+  queue.leave('t/0', 0)
   queue.take(transaction('t/1'), 0)
-  queue.leave('w/1>0', endMs)
+  for (const holder of queue.holders) queue.leave(holder, endMs)
   return queue
 }
 
 test('writes share the lock, and others join them only while no transaction waits', () => {
   const queue = new WriteLockQueue()
   for (const request of [
-    writes('a/1'),
-    writes('b/1'),
+    writes('a/1>0'),
+    writes('b/1>0'),
     transaction('t/1'),
-    writes('c/1'),
-    writes('d/1'),
+    writes('c/1>0'),
+    writes('d/1>0'),
   ]) {
     queue.take(request, 0)
   }
-  expect(drain(queue, 1)).toEqual(['a/1 b/1', 't/1', 'c/1 d/1'])
+  expect(drain(queue, 1)).toEqual(['a/1>0 b/1>0', 't/1', 'c/1>0 d/1>0'])
 })
 
 test.each([
-  [10, 40],
-  [500, transactionPhaseMsMax],
-])('after %i ms of writes, transactions go first for %i ms', (writesMs, firstMs) => {
-  const queue = afterWrites(writesMs)
+  ['an urgent write', 'u/1>0!'],
+  ['a write of an earlier release', 'u/1'],
+])('%s ends the phase of transactions', (_, ticket) => {
+  const queue = afterWrites(10)
+  for (const request of [transaction('t/2'), writes('w/2>1'), writes(ticket)]) {
+    queue.take(request, 10)
+  }
+  expect(drain(queue, 11)).toEqual(['t/1', `w/2>1 ${ticket}`, 't/2'])
+})
+
+test('urgent writes join a phase until its first writes have left', () => {
+  const queue = new WriteLockQueue()
+  for (const request of [writes('w/1>0'), transaction('t/1'), writes('a/1>0!')]) {
+    queue.take(request, 0)
+  }
+  queue.leave('w/1>0', 1)
+  queue.take(writes('b/1>0!'), 1)
+  expect(drain(queue, 2)).toEqual(['a/1>0!', 't/1', 'b/1>0!'])
+})
+
+test.each([
+  [10, ['v', 'w'], 40],
+  [10, ['w'], 20],
+  [500, ['w'], transactionPhaseMsMax],
+])('after %i ms of writes by %j, transactions go first for %i ms', (writesMs, clients, firstMs) => {
+  const queue = afterWrites(writesMs, clients)
   for (const request of [writes('w/2>1'), transaction('t/2'), transaction('t/3')]) {
     queue.take(request, writesMs)
   }
@@ -124,11 +148,11 @@ test.each([
 
 test("a stream of its own program's writes does not starve a transaction", () => {
   const queue = new WriteLockQueue()
-  queue.take(writes('a/1'), 0)
+  queue.take(writes('a/1>0'), 0)
   let phase = 1
   for (; !queue.take(transaction('a/100'), phase) && phase < 50; phase++) {
-    queue.take(writes(`a/${phase + 1}`), phase)
-    queue.leave(`a/${phase}`, phase)
+    queue.take(writes(`a/${phase + 1}>0`), phase)
+    queue.leave(`a/${phase}>0`, phase)
   }
   expect(phase).toBe(yieldedPhasesMax + 2)
 })

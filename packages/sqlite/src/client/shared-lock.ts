@@ -9,7 +9,7 @@ import type { Route } from './route.ts'
 import { holdWrites, releaseWriteLock } from './write-lock.ts'
 
 /** Writes keep the lock for as long as they have waited for it, within these limits. */
-const keepMsMin = 100
+const keepMsMin = 25
 const keepMsMax = leaseMs / 4
 
 export class SharedLock {

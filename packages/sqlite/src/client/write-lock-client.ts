@@ -9,7 +9,14 @@ import type { Grant, TakeRequest, Ticket, WriteLockAnswer } from '../engine/requ
 import { repeat } from '../engine/runtime.ts'
 import { ticketOfWrites } from '../engine/tickets.ts'
 import { leaseMs } from '../engine/write-lock-queue.ts'
-import { ask, isUnknownToServer, type OwnRequests, type Route, waitForIndex } from './route.ts'
+import {
+  ask,
+  isUnknownToServer,
+  type OwnRequests,
+  type Route,
+  startDeadline,
+  waitForIndex,
+} from './route.ts'
 import { SharedLock } from './shared-lock.ts'
 import { type WaitingWrite, WaitingWrites } from './waiting-writes.ts'
 import { holdWrites, releaseWriteLock, WriteLock, type WriteLockSettings } from './write-lock.ts'
@@ -20,6 +27,9 @@ const activationPauseMs = 250
 
 /** How often a transaction that holds the write lock checks why its member's copy is behind. */
 const stallCheckMs = 250
+
+/** A write with a shorter timeout is urgent: its patience may not last for a phase of each kind. */
+const patientTimeoutMsMin = 1000
 
 export class WriteLockClient {
   /** The last write sent without the lock. Later writes queue behind it, in case it is rejected. */
@@ -38,6 +48,10 @@ export class WriteLockClient {
   #writeCount = 0
   /** The writes that may still need the lock, by number, each with `#ticketCount` at its call. */
   readonly #pendingWrites = new Map<number, number>()
+  /** The numbers of the pending writes that are urgent. */
+  readonly #urgentWrites = new Set<number>()
+  /** Whether the leader is told that `#writes` are urgent. */
+  #hasAskedUrgently = false
 
   constructor(route: Route) {
     this.#route = route
@@ -170,14 +184,19 @@ export class WriteLockClient {
   }
 
   /** Registers a plain write at its call, and returns its number. `endWrite` must follow. */
-  beginWrite(): number {
+  beginWrite(timeoutMs: number): number {
     this.#pendingWrites.set(++this.#writeCount, this.#ticketCount)
+    if (timeoutMs < patientTimeoutMsMin) {
+      this.#urgentWrites.add(this.#writeCount)
+      if (this.hasWaitingWrites && !this.#hasAskedUrgently) void this.#hurryWaitingWrites()
+    }
     return this.#writeCount
   }
 
   /** Records that a write will not ask for the shared lock again. */
   endWrite(number: number): void {
     this.#pendingWrites.delete(number)
+    this.#urgentWrites.delete(number)
     this.#sharedLock?.stopKeepingFor(number)
   }
 
@@ -214,12 +233,28 @@ export class WriteLockClient {
     return writes.lock.use(() => writes.add(write, () => run(writes.lock)))
   }
 
+  /** Queues a second, urgent ticket. The leader grants the lock to all waiting writes with it. */
+  async #hurryWaitingWrites(): Promise<void> {
+    const route = this.#route
+    const request = this.#newRequestOfWrites()
+    const deadline = startDeadline(route, { timeoutMs: patientTimeoutMsMin })
+    await this.lastAttempt?.catch(() => {})
+    // Ignore a failure: the writes still wait with their own ticket.
+    await waitForLock(route, request, deadline, () => {}).catch(() => {})
+    releaseWriteLock(route, request.ticket)
+  }
+
+  #newRequestOfWrites(): TakeRequest {
+    const [ticketsBefore = 0] = this.#pendingWrites.values()
+    this.#hasAskedUrgently = this.#urgentWrites.size > 0
+    const ticket = ticketOfWrites(this.newTicket(), ticketsBefore, this.#hasAskedUrgently)
+    return { kind: 'take', ticket, isWrite: true, claim: '' }
+  }
+
   #askForSharedLock(): WaitingWrites {
     const route = this.#route
-    const [ticketsBefore = 0] = this.#pendingWrites.values()
-    const ticket = ticketOfWrites(this.newTicket(), ticketsBefore)
-    const request = { kind: 'take', ticket, isWrite: true, claim: '' } as const
-    const lock = new SharedLock(route, ticket)
+    const request = this.#newRequestOfWrites()
+    const lock = new SharedLock(route, request.ticket)
     return new WaitingWrites(route, lock, {
       ask: async (deadline, onWait) => {
         await this.lastAttempt?.catch(() => {})

@@ -62,7 +62,7 @@ export class Writer {
     const isChecked = statementsOf(command).some(needsSchemaCheck)
     const isKnownInactive = deadline.clock.now() < this.#oldFormatUntil
     if (!isKnownInactive) {
-      const number = this.#lockClient.beginWrite()
+      const number = this.#lockClient.beginWrite(deadline.timeoutMs)
       try {
         const patienceMs = deadline.timeoutMs / 2
         const write = { number, command, bytes, deadline, patienceMs }

@@ -1,13 +1,19 @@
 /**
  * The tickets of the write lock. `web/7` is the seventh ticket of the client `web`. The ticket of
  * plain writes also states their place among that client's transactions: the writes of `web/7>4`
- * were all called after the tickets up to `web/4` were made. That number is part of the ticket,
- * because servers of earlier releases reject a request with an unknown field.
+ * were all called after the tickets up to `web/4` were made. The writes of `web/7>4!` are also
+ * urgent. Both facts are part of the ticket, because servers of earlier releases reject a request
+ * with an unknown field.
  */
 import type { Ticket } from './requests.ts'
 
-export function ticketOfWrites(ticket: Ticket, ticketsBefore: number): Ticket {
-  return `${ticket}>${ticketsBefore}`
+export function ticketOfWrites(ticket: Ticket, ticketsBefore: number, isUrgent: boolean): Ticket {
+  return `${ticket}>${ticketsBefore}${isUrgent ? '!' : ''}`
+}
+
+/** Whether a write may have a short timeout. A client of an earlier release does not say. */
+export function areUrgent(writes: Ticket): boolean {
+  return writes.endsWith('!') || !writes.includes('>')
 }
 
 export function clientOf(ticket: Ticket): string {
@@ -20,5 +26,5 @@ export function numberOf(ticket: Ticket): number {
 
 /** Returns how many tickets preceded these writes; 0 for a client of an earlier release. */
 export function ticketsBefore(writes: Ticket): number {
-  return Number(/>(\d+)$/.exec(writes)?.[1] ?? 0)
+  return Number(/>(\d+)!?$/.exec(writes)?.[1] ?? 0)
 }

@@ -4,10 +4,11 @@
  * results.
  *
  * A transaction has the lock alone, and the plain writes of all clients share it. While both kinds
- * wait, a phase of writes alternates with a phase of transactions.
+ * wait, a phase of writes alternates with a phase of transactions. Urgent writes wait for one
+ * transaction at most, because they would soon go ahead without the lock, and cause a conflict.
  */
 import type { TakeRequest, Ticket } from './requests.ts'
-import { clientOf, numberOf, ticketsBefore } from './tickets.ts'
+import { areUrgent, clientOf, numberOf, ticketsBefore } from './tickets.ts'
 
 /** The write lock or a place in the queue is lost if its client is silent for this long. */
 export const leaseMs = 2000
@@ -27,6 +28,9 @@ export const reservationMs: number = 2 * askEveryMs
  */
 const transactionPhaseFactor = 4
 export const transactionPhaseMsMax = 100
+
+/** The multiple after the writes of one client, which may be a loop that awaits each write. */
+const loneWriterFactor = 2
 
 /** After this many phases of writes, a waiting transaction no longer lets any write go first. */
 export const yieldedPhasesMax = 3
@@ -51,6 +55,8 @@ export class WriteLockQueue {
   readonly #waitingTransactions = new Map<Ticket, Waiter>()
   /** Null unless plain writes have the lock. */
   #writePhaseBeganAt: number | null = null
+  /** The tickets with which the last phase of writes began. */
+  #firstWrites: Ticket[] = []
   #writePhaseCount = 0
   #transactionPhaseEndsAt = -Infinity
   /** A clock that skips this server's pauses, during which no client could renew a lease. */
@@ -147,26 +153,40 @@ export class WriteLockQueue {
 
   #grantIfPossible(): void {
     if (this.#holders.size === 0) this.#grantToNext()
-    else if (this.#writePhaseBeganAt !== null && !this.areTransactionsWaiting) this.#grantToWrites()
+    else if (this.#writePhaseBeganAt !== null && this.#mayWritesJoin()) this.#grantToWrites()
+  }
+
+  #mayWritesJoin(): boolean {
+    if (!this.areTransactionsWaiting) return true
+    // Only the first writes keep the phase open, or a stream of urgent writes would never end it.
+    return this.#hasUrgentWrites() && this.#firstWrites.some((ticket) => this.isHolder(ticket))
+  }
+
+  #hasUrgentWrites(): boolean {
+    return [...this.#waitingWrites.keys()].some(areUrgent)
   }
 
   #grantToNext(): void {
     this.claim = ''
+    const isAfterTransaction = this.#writePhaseBeganAt === null
     this.#endWritePhase()
     for (const [ticket, waiter] of this.#waitingWrites) {
       if (this.#isSilent(waiter)) this.#waitingWrites.delete(ticket)
     }
-    const areWritesDue = this.#waitingWrites.size > 0 && this.#nowMs > this.#transactionPhaseEndsAt
-    if (!areWritesDue) this.#grantToTransaction()
+    const areWritesDue =
+      this.#nowMs > this.#transactionPhaseEndsAt || (isAfterTransaction && this.#hasUrgentWrites())
+    if (!areWritesDue || this.#waitingWrites.size === 0) this.#grantToTransaction()
     if (this.#holders.size > 0 || this.#waitingWrites.size === 0) return
     this.#writePhaseBeganAt = this.#nowMs
     this.#writePhaseCount += 1
     this.#grantToWrites()
+    this.#firstWrites = this.holders
   }
 
   #endWritePhase(): void {
     if (this.#writePhaseBeganAt === null) return
-    const shareMs = transactionPhaseFactor * (this.#nowMs - this.#writePhaseBeganAt)
+    const factor = this.#firstWrites.length > 1 ? transactionPhaseFactor : loneWriterFactor
+    const shareMs = factor * (this.#nowMs - this.#writePhaseBeganAt)
     this.#transactionPhaseEndsAt = this.#nowMs + Math.min(shareMs, transactionPhaseMsMax)
     this.#writePhaseBeganAt = null
   }

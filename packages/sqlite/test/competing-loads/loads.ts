@@ -9,6 +9,7 @@ const instancesWithWorker = new WeakSet<Instance>()
 
 const calls = {
   inserts: ({ machines: { db } }) => db.run(insert, ['/']),
+  'urgent inserts': ({ machines: { db } }) => db.run(insert, ['/'], { timeoutMs: 100 }),
   'writes with a trial': ({ machines: { db } }) =>
     db.run(
       `UPDATE products SET views = views + 1

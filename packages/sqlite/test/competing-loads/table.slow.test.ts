@@ -33,6 +33,7 @@ const rows: readonly Row[] = [
   // These loads compete for the write lock.
   [3, loop('transactions', { shareMin: 0.6 }), perSecond(200, 'inserts', 100)],
   [7, loop('transactions', { shareMin: 0.6 }), perSecond(200, 'inserts', 150)],
+  [3, loop('transactions', { shareMin: 0.3 }), perSecond(200, 'urgent inserts', 50)],
   [3, loop('transactions', { shareMin: 0.6 }), loop('inserts', { p99MsMax: 100 })],
   [3, perSecond(50, 'transactions', 150), perSecond(300, 'inserts', 100)],
   [3, loop('transactions', { shareMin: 0.4 }), loop('writes with a trial', { p99MsMax: 150 })],
