@@ -133,6 +133,7 @@ export class WatchCheck {
 /**
  * Groups adjacent changes that have the same revision.
  *
+ * @internal
  */
 export function byRevision(changes: readonly KeyValue[]): (readonly [number, KeyValue[]])[] {
   const groups: [number, KeyValue[]][] = []
