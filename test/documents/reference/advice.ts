@@ -195,7 +195,8 @@ export const processWarnings: Advice = {
     hangs. Set the worker's \`timeLimit\`, which also turns this warning off.`,
   KONTIKI_SKIPPED_MIGRATION: `Drizzle's \`migrate\` has skipped a migration that is older than the
     last one that has run, as after a merge. Generate that migration again.`,
-  KONTIKI_OVERLOADED: overload,
+  KONTIKI_OVERLOADED: `${overload} A database also emits this warning if
+    [slow statements time out while they wait](sqlite.md#overload).`,
   KONTIKI_WATCH_REFUSED: 'A server has too many watches. Close some, or raise `watchesMax`.',
   KONTIKI_STATE_CHANGED: `\`state()\` has a new field, but \`version\` is unchanged, or a
     command has used the field too early. See
