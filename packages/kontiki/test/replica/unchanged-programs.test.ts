@@ -82,7 +82,6 @@ const RealDate = Date
 
 test.each<[string, () => unknown]>([
   ['Date.now()', () => Date.now()],
-  // biome-ignore lint/complexity/useDateNow: the check must notice this way to read the clock too
   ['arithmetic with new Date()', () => (new Date() as never) / 1000],
   ['new Date() as text', () => `${new Date()}`],
   ['new Date() in JSON', () => JSON.stringify(new Date())],
