@@ -49,10 +49,14 @@ test.each([
   await bank.expectTotals('bc')
 
   const rolledBack = await bank.restart('a')
+  // Until the member has replayed its log, another member answers its stale queries.
+  await rolledBack.shows(/^ready/m)
+  await waitFor("the leader's snapshot", async () => {
+    return (await bank.statusOf('a')).snapshotIndex > lastLogIndex
+  })
   await bank.deposit()
   await bank.expectTotals()
   expect(rolledBack.stdout).not.toMatch(/REPLAY_CHANGED|DIVERGED/)
-  expect((await bank.statusOf('a')).snapshotIndex).toBeGreaterThan(lastLogIndex)
 })
 
 test.each([
