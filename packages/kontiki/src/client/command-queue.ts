@@ -10,6 +10,9 @@ import { LoadShedding } from './load-shedding.ts'
 import { type ClientOperation, OperationList } from './operation.ts'
 import type { ClientOptions } from './options.ts'
 
+/** Fewer unsent commands show no overload: a few also wait for the first answer after an outage. */
+const overloadUnsentMin = 10
+
 interface CommandQueueParts {
   readonly clock: Clock
   readonly options: ClientOptions
@@ -56,7 +59,8 @@ export class CommandQueue {
       this.#shedding.givenUp(operation, now)
     }
     const isUnsent = list === this.skipped || (list === this.waiting && now >= deadline)
-    return isUnsent && this.#window.answeredAt > (startedAt + now) / 2
+    const areManyUnsent = this.waiting.size + this.skipped.size >= overloadUnsentMin
+    return isUnsent && areManyUnsent && this.#window.answeredAt > (startedAt + now) / 2
   }
 
   /** Handles the answer to a command that has reached the state machine. */

@@ -100,3 +100,18 @@ test('an outage is no overload: each call that outlasts it succeeds', () => {
   expect(errors).toHaveLength(400)
   expect(errors.join()).not.toMatch('overloaded')
 })
+
+test.each([
+  [3, false],
+  [30, true],
+])('with %i calls behind slow answers, the error names an overload: %s', (length, isNamed) => {
+  const { world, leader, client, settle } = setUp(5000)
+  const usual = leader.handle
+  leader.handle = (request, respond) => {
+    usual(request, (response) => world.after(300, () => respond(response)))
+  }
+  const call = () => client.request('call', { timeoutMs: 400 })
+  const errors = settle(Array.from({ length: length + 2 }, call)).join()
+  expect(errors).toMatch('never sent')
+  expect(errors.includes('overloaded')).toBe(isNamed)
+})
