@@ -20,6 +20,7 @@ export type {
   KontikiServer,
   MachineServer,
   MachineServerSettings,
+  ReadySettings,
   RemoveSettings,
   ServerEvents,
   ServerSettings,

@@ -111,11 +111,13 @@ export class AutopilotRunner {
     this.#silentSince = new Map(unheard.map(({ id }) => [id, before?.get(id) ?? now]))
     if (before === null) this.#blockedChanges.clear()
     this.#term = view.term
+    const { role } = leader.state
     return {
       ...this.#parts.instances(),
       view,
       incarnationOf: (id) => incarnationOf(leader.state.configuration, id),
       awaitedMs: (id) => now - (this.#silentSince.get(id) ?? now),
+      hasFullDisk: (id) => role.kind === 'leader' && role.peers.get(id)?.diskIsFull === true,
     }
   }
 }

@@ -4,7 +4,7 @@
  * removed only if it is gone, so no step reduces the cluster's fault tolerance.
  */
 import { type MembershipGoal, nextMembershipStep } from '../client/index.ts'
-import { majorityOf, type ServerId } from '../raft/index.ts'
+import { type LogIndex, majorityOf, type ServerId } from '../raft/index.ts'
 import type { AdminQuestion, MembersAnswer } from '../wire/index.ts'
 import {
   type Assessment,
@@ -91,7 +91,7 @@ export function blockedSteps(input: AutopilotInput, expectsRestarts = false): st
 /** Returns the leader's report on whether an instance is ready to serve, or may shut down. */
 export function readinessFor(info: InstanceInfo, input: AutopilotInput): Readiness {
   const { view } = input
-  const unsafe = { safeIndex: 0, mayLeave: false, progress: 0 }
+  const unsafe = { safeIndex: 0, workingIndex: 0, mayLeave: false, progress: 0 }
   if (!view.isSettled) return unsafe
   const { size: target, members, voters, learners, newcomers } = assessCluster(input)
   const member = members.find((one) => isSameServer(info, one, input))
@@ -112,7 +112,21 @@ export function readinessFor(info: InstanceInfo, input: AutopilotInput): Readine
   const hasVacancy = voters.length < size || voters.some(({ gone }) => gone !== null)
   const isInPlace = member.part === 'voter' || (!hasVacancy && member.catchUp?.isCaughtUp === true)
   const safeIndex = stored.sort((one, other) => other - one)[needed - 1] ?? 0
-  return { ...unsafe, safeIndex: isInPlace ? safeIndex : 0 }
+  const workingIndex = member.part === 'voter' ? workingIndexOf(voters, size, input) : 0
+  return { ...unsafe, safeIndex: isInPlace ? safeIndex : 0, workingIndex }
+}
+
+/** Returns the highest index that all working voters store; 0 if they are no majority. */
+function workingIndexOf(
+  voters: readonly MemberHealth[],
+  size: number,
+  { hasFullDisk }: AutopilotInput,
+): LogIndex {
+  // A voter that a new leader has not heard yet counts as working, until it is silent.
+  const working = voters.filter(({ id, isSilent }) => !isSilent && !hasFullDisk(id))
+  const needed = majorityOf(Math.max(size, voters.length))
+  if (working.filter(isReliable).length < needed) return 0
+  return Math.min(...working.map(({ matchIndex }) => matchIndex))
 }
 
 /** Returns a learner's progress: a positive number that changes while it catches up. */

@@ -42,6 +42,7 @@ import {
   parseProbe,
   type Readiness,
 } from './messages.ts'
+import { MissingVoterWait } from './missing-voter.ts'
 import { OwnAddress } from './own-address.ts'
 import { AddressSearch } from './search.ts'
 
@@ -198,15 +199,27 @@ export class Discovery {
   /**
    * Calls `done(true)` once this member has applied `index` and the cluster could lose any one
    * member without losing that entry, or `done(false)` on close. Returns a cancel function.
+   * A voter waits only `missingVoterMs` for voters that are down.
    */
-  whenSafe(index: LogIndex, done: (isSafe: boolean) => void): () => void {
+  whenSafe(
+    index: LogIndex,
+    missingVoterMs: Milliseconds,
+    done: (isSafe: boolean) => void,
+  ): () => void {
+    const missingVoters = new MissingVoterWait(index, missingVoterMs)
     const isSafe = (): boolean => {
       // A leader without discovery, as during a migration from fixed lists, reports no readiness.
       const lacksDiscovery = this.#contacts.at(this.#leaderAddress ?? '')?.lacksDiscovery === true
       const isStored = (this.#readiness?.safeIndex ?? 0) >= index && !this.#lacksVoters
-      return (lacksDiscovery || isStored) && (this.#member.replica?.lastApplied ?? 0) >= index
+      return lacksDiscovery || isStored
     }
-    return this.#waitUntil(isSafe, () => {
+    const isOver = (): boolean => {
+      if ((this.#member.replica?.lastApplied ?? 0) < index) return false
+      if (this.#readiness !== null) missingVoters.observe(this.#readiness)
+      return isSafe() || missingVoters.isOver
+    }
+    return this.#waitUntil(isOver, () => {
+      if (!isSafe()) this.#recordDecision(missingVoters.text)
       this.#wasReady ||= !this.#isClosed
       done(!this.#isClosed)
     })

@@ -16,6 +16,7 @@ export interface AutopilotInput {
   readonly incarnationOf: (id: ServerId) => number | null
   /** Returns how long this leader has waited for the first answer of a member. */
   readonly awaitedMs: (id: ServerId) => Milliseconds
+  readonly hasFullDisk: (id: ServerId) => boolean
 }
 
 export interface MemberHealth extends Member {

@@ -59,6 +59,11 @@ export interface DirectoryState {
 export interface Readiness {
   /** The highest log index that survives the loss of any one member; 0 if there is none. */
   readonly safeIndex: LogIndex
+  /**
+   * For a voter: the highest log index that all working voters store. It is 0 if they are no
+   * majority, and from a leader of an earlier release.
+   */
+  readonly workingIndex: LogIndex
   /** Whether the closing instance may shut down now. */
   readonly mayLeave: boolean
   /** For a closing voter: a number that changes as learners catch up; 0 if none can replace it. */
@@ -129,9 +134,14 @@ export function parseProbeResponse(json: string): ProbeResponse | null {
 }
 
 function parseReadiness(value: unknown): Readiness | null {
-  const { safeIndex, mayLeave, progress } = fieldsOf(value)
+  const { safeIndex, workingIndex, mayLeave, progress } = fieldsOf(value)
   if (typeof safeIndex !== 'number' || typeof mayLeave !== 'boolean') return null
-  return { safeIndex, mayLeave, progress: countOrZero(progress) }
+  return {
+    safeIndex,
+    workingIndex: countOrZero(workingIndex),
+    mayLeave,
+    progress: countOrZero(progress),
+  }
 }
 
 function parseInfo(value: unknown): InstanceInfo | null {

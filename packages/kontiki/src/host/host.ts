@@ -159,8 +159,8 @@ export class Host {
   }
 
   /** See {@link whenReady}. */
-  ready(timeoutMs: Milliseconds, done: ReadyCallback): Cancel {
-    return whenReady(this, this.#parts, timeoutMs, done)
+  ready(timeoutMs: Milliseconds, done: ReadyCallback, missingVoterMs?: Milliseconds): Cancel {
+    return whenReady(this, this.#parts, { timeoutMs, missingVoterMs }, done)
   }
 
   readonly statusOf: AskStatus = (id, address, done) => {

@@ -8,6 +8,12 @@ import type { HostParts } from './parts.ts'
 
 export type ReadyCallback = (result: { readonly error: KontikiError | null }) => void
 
+interface ReadyLimits {
+  readonly timeoutMs: Milliseconds
+  /** How long a voter that has caught up waits for voters that are down. Default: no limit. */
+  readonly missingVoterMs?: Milliseconds | undefined
+}
+
 interface ReadyHost {
   readonly client: ClientCore
   readonly discovery: Discovery | null
@@ -29,7 +35,7 @@ const replayPollMs = 20
 export function whenReady(
   host: ReadyHost,
   { clock, dialer, defer }: HostParts,
-  timeoutMs: Milliseconds,
+  { timeoutMs, missingVoterMs = Infinity }: ReadyLimits,
   done: ReadyCallback,
 ): Cancel {
   const { client, discovery, member } = host
@@ -62,7 +68,7 @@ export function whenReady(
     }
     const leftMs = Math.min(Math.max(0, deadline - clock.now()), timerMaxMs)
     if (deadline !== Infinity) stops.push(dialer.later(leftMs, () => end('TIMEOUT')))
-    stops.push(discovery.whenSafe(index, (isSafe) => end(isSafe ? null : 'CLOSED')))
+    stops.push(discovery.whenSafe(index, missingVoterMs, (isSafe) => end(isSafe ? null : 'CLOSED')))
     return { cancel: () => end('ABORTED') }
   }
   let step = client.call('register', {}, { timeoutMs }, (session) => {

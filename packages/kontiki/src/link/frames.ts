@@ -9,8 +9,8 @@ import type { FeatureStatus, Features } from '../state-machine/index.ts'
 /** The first frame of a worker's connection. The response also begins with a JSON frame. */
 export type WorkerRequest =
   | AttachRequest
-  /** Waits for readiness. The response is sent once the server is ready. */
-  | { readonly kind: 'ready' }
+  /** The response is sent once the server is ready. Earlier releases ignore `missingVoterMs`. */
+  | { readonly kind: 'ready'; readonly missingVoterMs?: number | undefined }
   /** Requests a state machine's snapshot. `machine` is its name, or '' for the main one. */
   | { readonly kind: 'state'; readonly machine: string }
   /** Opens a channel for client messages to the server at `address`; null for the holder's own. */

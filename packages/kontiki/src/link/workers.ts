@@ -30,7 +30,11 @@ export interface SharedHost {
   readonly member: ClientReplica & { status(): ServerStatus }
   /** Connects to the other members, with the rights of this member. */
   readonly elsewhere: OpenChannel
-  ready(timeoutMs: number, done: (result: { readonly error: Error | null }) => void): Cancel
+  ready(
+    timeoutMs: number,
+    done: (result: { readonly error: Error | null }) => void,
+    missingVoterMs?: number,
+  ): Cancel
 }
 
 /** The settings for sharing a member with workers. Plain data, so it can be sent to a thread. */
@@ -169,12 +173,13 @@ export class Workers {
       )
     }
     if (request.kind === 'ready') {
-      const waiting = this.#host.ready(Infinity, ({ error }) => {
+      const respond = ({ error }: { readonly error: Error | null }) => {
         if (error !== null) return connection.close()
         // Send a new status first, so that the worker does not derive its health from an old one.
         this.report()
         connection.send(encodeFrame(true))
-      })
+      }
+      const waiting = this.#host.ready(Infinity, respond, request.missingVoterMs)
       return { closed: () => waiting.cancel() }
     }
     this.#attachedWorkers.set(connection, request)

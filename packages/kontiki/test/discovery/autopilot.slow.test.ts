@@ -53,6 +53,7 @@ class Model {
       closed: [],
       incarnationOf: (id) => this.members.find((one) => one.id === id)?.incarnation ?? null,
       awaitedMs: () => 0,
+      hasFullDisk: () => false,
     }
   }
 

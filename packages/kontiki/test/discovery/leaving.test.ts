@@ -18,7 +18,13 @@ function waitedMs(
   const leaving = new DepartureWait(0, 20_000, isUninformed)
   for (let now = 0; ; now += 100) {
     const given = report(now)
-    const readiness = given && { safeIndex: 0, mayLeave: false, progress: 0, ...given }
+    const readiness = given && {
+      safeIndex: 0,
+      workingIndex: 0,
+      mayLeave: false,
+      progress: 0,
+      ...given,
+    }
     if (leaving.isOver(now, state, readiness)) return now
   }
 }

@@ -67,7 +67,7 @@ test('the probes and responses of earlier releases are understood', () => {
   const outlook = { safeIndex: 7, mayLeave: false }
   expect(parseProbeResponse(JSON.stringify({ card, others: [], outlook }))).toMatchObject({
     info: expected,
-    readiness: { ...outlook, progress: 0 },
+    readiness: { ...outlook, workingIndex: 0, progress: 0 },
     reachability: null,
   })
 })
