@@ -13,8 +13,11 @@ import {
   operationOptions,
   type Preparation,
   paceMethods,
+  pick,
   type QuerySettings,
   queryOptions,
+  type ReadySettings,
+  readyOptions,
   warnOfIgnored,
   withAnySignal,
 } from '../library/index.ts'
@@ -66,8 +69,10 @@ export class Store<Value = unknown> extends Keyspace<Value> {
    * await store.ready({ timeoutMs: 30_000 })
    * ```
    */
-  ready(settings: QuerySettings = {}): Promise<void> {
-    return this.#prepare(knownOptions('ready', settings, queryOptions))
+  ready(settings: QuerySettings & ReadySettings = {}): Promise<void> {
+    const known = knownOptions('ready', settings, [...readyOptions, 'consistency'])
+    // Only a member waits for voters, in `MemberStore`.
+    return this.#prepare(pick(known, queryOptions))
   }
 
   async #prepare(settings: QuerySettings): Promise<void> {
