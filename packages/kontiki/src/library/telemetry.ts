@@ -7,6 +7,13 @@ import { checkNames, OptionError } from '../base/options.ts'
 import type { ServerStatus } from '../replica/index.ts'
 import type { KontikiServer } from './open-server.ts'
 import { whyUnhealthy } from './readiness.ts'
+import {
+  areRequestSpansSuppressed,
+  enableSpanSuppression,
+  errorAttributes,
+  markFailed,
+  spanKinds,
+} from './spans.ts'
 
 /** Where a server, a client or a store reports its operations. See docs/reference/monitoring.md. */
 export interface Telemetry {
@@ -51,9 +58,7 @@ interface TelemetryMeter {
   }
 }
 
-/** `SpanKind.CLIENT` and `SpanStatusCode.ERROR` of OpenTelemetry. */
-const clientSpanKind = 2
-const errorSpanStatus = 2
+type Histogram = ReturnType<TelemetryMeter['createHistogram']>
 
 /** Histogram buckets from 0.25 ms to 8 s. OpenTelemetry's default buckets suit milliseconds. */
 const secondsBuckets = {
@@ -74,23 +79,26 @@ export function checkTelemetry(telemetry: Telemetry = {}): void {
   }
 }
 
+/** Creates a histogram of the durations of operations, in seconds. */
+export function createDurations(meter: TelemetryMeter, name: string): Histogram {
+  const description = 'Time from the call of an operation to its end'
+  return meter.createHistogram(name, { description, ...secondsBuckets })
+}
+
 /* Operations. Their arguments and error messages can be secret, and are not reported. */
 
 type Send<Request, Settings, Result> = (request: Request, settings?: Settings) => Promise<Result>
 
 export class OperationReporter {
+  readonly telemetry: Telemetry
   readonly #prefix: string
-  readonly #tracer: TelemetryTracer | undefined
-  readonly #durations: ReturnType<TelemetryMeter['createHistogram']> | undefined
+  readonly #durations: Histogram | undefined
 
   constructor(prefix: string, { tracer, meter }: Telemetry) {
+    this.telemetry = { tracer, meter }
     this.#prefix = prefix
-    this.#tracer = tracer
-    const options = {
-      description: 'Time from the call of an operation to its end',
-      ...secondsBuckets,
-    }
-    this.#durations = meter?.createHistogram(`${prefix}.operation.duration`, options)
+    this.#durations = meter && createDurations(meter, `${prefix}.operation.duration`)
+    if (tracer !== undefined) enableSpanSuppression()
   }
 
   /** Returns a function that does the same as `send`, and reports each call. */
@@ -98,23 +106,27 @@ export class OperationReporter {
     send: Send<Request, Settings, Result>,
     nameOf: (request: NoInfer<Request>) => string,
   ): Send<Request, Settings, Result> {
-    return (request, settings) => this.#run(nameOf(request), () => send(request, settings))
+    return (request, settings) => this.run(nameOf(request), () => send(request, settings))
   }
 
-  async #run<Result>(name: string, operation: () => Promise<Result>): Promise<Result> {
+  /** Runs an operation, and reports it. Only its span gets the `details`. */
+  async run<Result>(
+    name: string,
+    operation: () => Promise<Result>,
+    details?: Attributes,
+  ): Promise<Result> {
     let attributes: Attributes = { 'db.system.name': 'kontiki', 'db.operation.name': name }
-    // Do not trace lease renewals. They would keep extending the trace that granted the lease.
-    const tracer = name === 'renewLease' ? undefined : this.#tracer
-    const span = tracer?.startSpan(`${this.#prefix}.${name}`, { kind: clientSpanKind, attributes })
+    const tracer = areRequestSpansSuppressed() ? undefined : this.telemetry.tracer
+    const span = tracer?.startSpan(`${this.#prefix}.${name}`, {
+      kind: spanKinds.client,
+      attributes: { ...attributes, ...details },
+    })
     const start = performance.now()
     try {
       return await operation()
     } catch (error) {
-      const { code = '_OTHER', outcome } = Object(error) as { code?: string; outcome?: string }
-      attributes = { ...attributes, 'error.type': code }
-      if (outcome !== undefined) attributes['kontiki.outcome'] = outcome
-      span?.setAttributes(attributes)
-      span?.setStatus({ code: errorSpanStatus })
+      attributes = { ...attributes, ...errorAttributes(error) }
+      if (span !== undefined) markFailed(span, attributes)
       throw error
     } finally {
       span?.end()
@@ -123,15 +135,31 @@ export class OperationReporter {
   }
 }
 
+type Requests = Pick<KontikiServer, 'propose' | 'query'>
+
+/** How a state machine's calls are reported. */
+export interface Reporting {
+  readonly reporter: OperationReporter
+  /** Further attributes of each span. */
+  readonly details: Attributes
+  /**
+   * The methods that report nothing. A state machine's call uses them and reports itself, because
+   * it can need several requests, and a successful request can return a refusal.
+   */
+  readonly unreported: Requests
+}
+
+/** The reporting of each server, client or object with raw calls that has telemetry. */
+export const reportings: WeakMap<object, Reporting> = new WeakMap()
+
 /** Makes a client or a server report its commands and queries. */
-export function reportOperations(
-  target: Pick<KontikiServer, 'propose' | 'query'>,
-  telemetry: Telemetry | undefined,
-): void {
+export function reportOperations(target: Requests, telemetry: Telemetry | undefined): void {
   if (telemetry === undefined) return
   const reporter = new OperationReporter('kontiki', telemetry)
-  target.propose = reporter.around(target.propose.bind(target), () => 'propose')
-  target.query = reporter.around(target.query.bind(target), () => 'query')
+  const unreported = { propose: target.propose.bind(target), query: target.query.bind(target) }
+  reportings.set(target, { reporter, details: {}, unreported })
+  target.propose = reporter.around(unreported.propose, () => 'propose')
+  target.query = reporter.around(unreported.query, () => 'query')
 }
 
 /* The state of a server. */

@@ -70,7 +70,8 @@ export function connectStore<Value = unknown>(given: ConnectedStoreSettings<Valu
   const { timeoutMs } = others
   if (timeoutMs !== undefined) client.timeoutMs = timeoutMs
   const time = { ...realTime(timeoutMs), leaderStatus: client.leaderStatus }
-  return withMachines(new Store(client, values), client.bytes, machines, timeoutMs, undefined, time)
+  const store = new Store(client, values)
+  return withMachines(store, client.bytes, machines, timeoutMs, undefined, time, telemetry)
 }
 
 /** A client of a cluster that can also wait for changes. */

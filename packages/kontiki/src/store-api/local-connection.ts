@@ -4,7 +4,7 @@ import { defineLimit } from '../base/limits.ts'
 import { plainText } from '../base/options.ts'
 import type { Host } from '../host/index.ts'
 import type { ByteClient, KontikiServer } from '../library/index.ts'
-import { onAbort, urgentSettings } from '../library/index.ts'
+import { onAbort, urgentSettings, withoutRequestSpans } from '../library/index.ts'
 import type { LogIndex, Term } from '../raft/index.ts'
 import type { ServerStatus } from '../replica/index.ts'
 import {
@@ -79,7 +79,9 @@ export class LocalConnection<Server extends MemberServer = ByteServer> extends S
       after: (ms, action) => this.runtime.after(ms, action),
       // An idle follower should not build a whole status at each tick.
       isLeader: () => lastRole === 'leader' && server.status().role === 'leader',
-      propose: (command, done) => void this.propose(command, urgentSettings).then(done, done),
+      propose: (command, done) => {
+        withoutRequestSpans(() => this.propose(command, urgentSettings)).then(done, done)
+      },
     })
     server.on('closed', () => {
       stopUpkeep()
@@ -191,7 +193,7 @@ export class LocalConnection<Server extends MemberServer = ByteServer> extends S
     const { server } = this
     const ask = (): void => {
       if (this.seenRevision > 0 || server.status().leaderId === null) return
-      this.ask({ kind: 'stats' }).catch(() => {})
+      withoutRequestSpans(() => this.ask({ kind: 'stats' })).catch(() => {})
     }
     let pastTerm = startTerm
     const applied = (entry: { readonly term: Term }): void => {

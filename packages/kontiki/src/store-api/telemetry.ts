@@ -7,6 +7,7 @@ import {
   type Telemetry,
 } from '../library/index.ts'
 import type { StoreConnection } from './connection/connection.ts'
+import { StoreSpans } from './connection/spans.ts'
 import type { StoreReader } from './queues/requests.ts'
 import { type QueueSurvey, queueGauges, surveyQueues } from './queues/survey.ts'
 
@@ -22,6 +23,13 @@ export function addStoreTelemetry(store: StoreConnection, telemetry: Telemetry |
     report(kind).catch(() => {})
   }
   store.ask = reporter.around(store.ask.bind(store), ({ kind }) => kind)
+  store.telemetry = telemetry
+  if (telemetry.tracer === undefined) return
+  const spans = new StoreSpans(telemetry.tracer)
+  const range = store.range.bind(store)
+  store.spans = spans
+  // A read is repeated in another form if a leader of an earlier release refuses it.
+  store.range = (query, settings) => spans.request(query.kind, () => range(query, settings))
 }
 
 /** Adds gauges for the size of a member's store. */

@@ -6,7 +6,7 @@ import { utf8Encode } from '../../base/bytes.ts'
 import { OptionError } from '../../base/options.ts'
 import { StepQueue, type Steps } from '../../base/steps.ts'
 import { defaultClientOptions, KontikiError, type Outcome } from '../../client/index.ts'
-import type { ByteClient, ProposeSettings, QuerySettings } from '../../library/index.ts'
+import type { ByteClient, ProposeSettings, QuerySettings, Telemetry } from '../../library/index.ts'
 import {
   type CallClock,
   Deadline,
@@ -46,6 +46,7 @@ import { LocalReads, type ReadingMember, readIndexTimeoutMs } from './local-read
 import { OwnDeletions } from './own-deletions.ts'
 import { readEntries, readLeaseIds } from './pages.ts'
 import { PutBatch, type PutCaller, type PutSender } from './put-batches.ts'
+import type { StoreSpans } from './spans.ts'
 import { TransactionBatches } from './transaction-batches.ts'
 import { WatchStartRevisions } from './watch-start-revisions.ts'
 
@@ -85,6 +86,10 @@ export abstract class StoreConnection {
   /** Maximum number of conditions, and of operations in each branch, of a transaction. */
   readonly operationsMax: number
   #configuredTimeoutMs: number | null = null
+  /** The store's setting of this name. */
+  telemetry: Telemetry | undefined
+  /** Starts the spans of calls that make several requests. Null without a tracer. */
+  spans: StoreSpans | null = null
   /** Adds a span for a batched request to one caller's trace. Null without telemetry. */
   traceBatched: ((kind: string, sent: Promise<unknown>) => void) | null = null
   /** The time at which a leader last answered a call of this store. */

@@ -2,6 +2,7 @@
  * Repeats the revocations that have failed in an outage. Otherwise a lock that no program holds
  * would stay busy for its whole `ttl` after the outage.
  */
+import { withoutRequestSpans } from '../../library/index.ts'
 import type { StoreConnection } from './connection.ts'
 import { StoreError } from './errors.ts'
 import { isTemporary, retryMs } from './retry.ts'
@@ -27,7 +28,7 @@ export class LateRevocations {
       if (isOutage(error) && this.#leaseIds.size < pendingLeasesMax) {
         const isIdle = this.#leaseIds.size === 0
         this.#leaseIds.add(leaseId)
-        if (isIdle) this.#repeat().catch(() => {})
+        if (isIdle) withoutRequestSpans(() => this.#repeat()).catch(() => {})
       }
       throw error
     }

@@ -1,6 +1,11 @@
 /** The leases of one connection: grants them, shares them among locks, and revokes them. */
 import { BusyMap } from '../../base/busy-map.ts'
-import { type CallClock, type OperationSettings, waitAtMost } from '../../library/index.ts'
+import {
+  type CallClock,
+  type OperationSettings,
+  waitAtMost,
+  withoutRequestSpans,
+} from '../../library/index.ts'
 import type { StoreConnection } from './connection.ts'
 import { secondsOf } from './durations.ts'
 import { StoreError } from './errors.ts'
@@ -85,7 +90,10 @@ export class Leases {
     const lease = new Lease(grant.id, ttlSeconds * 1000, grant.renewedAt, this.#connection.closed, {
       runtime: this.#clock,
       renew: async (timeoutMs) => {
-        await Promise.all([this.#renew(grant, { timeoutMs }), lock?.confirm(timeoutMs)])
+        await Promise.all([
+          this.#renew(grant, { timeoutMs }),
+          withoutRequestSpans(() => lock?.confirm(timeoutMs)),
+        ])
       },
       revoke: () => this.#endLease(grant, lock),
       stopped: lock?.stopped,
@@ -136,7 +144,9 @@ export class Leases {
 
   async #renew(grant: Grant, settings?: OperationSettings): Promise<void> {
     const sentAt = this.#clock.now()
-    await this.#connection.ask({ kind: 'renewLease', leaseId: grant.id }, settings)
+    const renewal = { kind: 'renewLease', leaseId: grant.id } as const
+    // Spans of renewals would keep extending the trace that granted the lease.
+    await withoutRequestSpans(() => this.#connection.ask(renewal, settings))
     grant.renewedAt = sentAt
   }
 
@@ -201,7 +211,9 @@ export class Leases {
   async close(): Promise<void> {
     const unused = [...this.#spareLeases.takeAll(this.#clock.now()), ...this.#pendingGrants]
     const leases = this.#leases.entries()
-    const revocations = unused.map((grant) => this.#revoke(grant).catch(() => {}))
+    const revocations = unused.map((grant) =>
+      withoutRequestSpans(() => this.#revoke(grant)).catch(() => {}),
+    )
     const released = leases.map(async ([lease, used]) => {
       await used
       revocations.push(lease.close())

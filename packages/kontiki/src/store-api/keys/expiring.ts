@@ -71,7 +71,7 @@ export class ExpiringWrites {
     const withLease = async (left: NextRequestSettings) => {
       return this.#connection.put(await this.#withLease(put, left()), left())
     }
-    return this.#tryWithFallback(send, withLease, settings)
+    return this.#inOneSpan('put', () => this.#tryWithFallback(send, withLease, settings))
   }
 
   transaction(command: TransactionRequest, settings: ProposeSettings): Promise<StoreResult> {
@@ -88,13 +88,21 @@ export class ExpiringWrites {
     }
     // The `malformed` of an invalid transaction looks like that of an inactive feature.
     const isValid = (): boolean => problemOf(command) === null
-    return this.#tryWithFallback(send, withLeases, settings, 'expiringKeys', isValid)
+    return this.#inOneSpan('transaction', () =>
+      this.#tryWithFallback(send, withLeases, settings, 'expiringKeys', isValid),
+    )
   }
 
   increment(command: IncrementRequest, settings: ProposeSettings): Promise<number> {
     const send = (left: NextRequestSettings) => this.#connection.increment(command, left())
     const byUpdate = (left: NextRequestSettings) => this.#incrementByUpdate(command, left())
-    return this.#tryWithFallback(send, byUpdate, settings, command.ifExists && 'refunds')
+    return this.#inOneSpan('increment', () =>
+      this.#tryWithFallback(send, byUpdate, settings, command.ifExists && 'refunds'),
+    )
+  }
+
+  #inOneSpan<Result>(name: string, attempts: () => Promise<Result>): Promise<Result> {
+    return this.#connection.spans?.request(name, attempts) ?? attempts()
   }
 
   /** Makes an attempt, and calls `fallback` if the cluster refuses it for lack of the feature. */

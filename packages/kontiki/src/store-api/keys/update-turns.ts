@@ -5,6 +5,7 @@
  * no watch reports it. Turns are only advisory: the condition of each write keeps updates safe.
  */
 import { createHash } from 'node:crypto'
+import { withoutRequestSpans } from '../../library/index.ts'
 import type { StoreConnection } from '../connection/connection.ts'
 
 /** After conflicts for this long, a program requests priority for its key. */
@@ -70,7 +71,7 @@ export class UpdateTurns {
       leaseId: leaseIdOf(name),
       ttlSeconds: priorityTtlSeconds,
     } as const
-    return this.#connection.propose(grant).then(
+    return withoutRequestSpans(() => this.#connection.propose(grant)).then(
       () => true,
       () => false,
     )
@@ -79,7 +80,7 @@ export class UpdateTurns {
   /** Gives up priority by revoking the lease in the background. On failure, the lease expires. */
   end(name: string): void {
     const revocation = { kind: 'revokeLease', leaseId: leaseIdOf(name), term: null } as const
-    this.#connection.propose(revocation).catch(() => {})
+    withoutRequestSpans(() => this.#connection.propose(revocation)).catch(() => {})
   }
 }
 

@@ -296,9 +296,9 @@ export class Updates {
     round.isWriting = true
     const result = await this.#send(round, 'transaction', (limits) => {
       return this.#transact(command, { ...limits, session })
+        .catch(changes[0]?.update.leaseOfNewKey === undefined ? nullIfLeaseEnded : null)
+        .catch(rethrowUnlessTooLarge)
     })
-      .catch(changes[0]?.update.leaseOfNewKey === undefined ? nullIfLeaseEnded : null)
-      .catch(rethrowUnlessTooLarge)
     round.isWriting = false
     queue.answeredAtMs = this.#connection.runtime.now()
     if (result === 'tooLarge') {
@@ -335,10 +335,12 @@ export class Updates {
     send: (limits: ProposeSettings) => Promise<Result>,
   ): Promise<Result> {
     const limits = this.#requestSettingsOf(round)
-    const { traceBatched } = this.#connection
+    const { spans, traceBatched } = this.#connection
     if (traceBatched === null) return send(limits)
     const [first, ...others] = round.calls
-    const sent = (first as Call).context.runInAsyncScope(() => send(limits))
+    const sent = (first as Call).context.runInAsyncScope(() => {
+      return spans?.request(kind, () => send(limits)) ?? send(limits)
+    })
     for (const { context } of others) context.runInAsyncScope(() => traceBatched(kind, sent))
     return sent
   }

@@ -109,11 +109,23 @@ function handleFor(
 }
 
 /** Implements `store.lock`. It rejects if the lock was lost before the action returned. */
-export async function runLocked<Result>(
+export function runLocked<Result>(
   connection: StoreConnection,
   given: string | readonly string[],
   action: (lock: LockHandle) => Promise<Result> | Result,
   settings: LockSettings,
+): Promise<Result> {
+  const run = (onAcquired?: () => void) =>
+    acquireAndRun(connection, given, action, settings, onAcquired)
+  return connection.spans?.lock(run) ?? run()
+}
+
+async function acquireAndRun<Result>(
+  connection: StoreConnection,
+  given: string | readonly string[],
+  action: (lock: LockHandle) => Promise<Result> | Result,
+  settings: LockSettings,
+  onAcquired?: () => void,
 ): Promise<Result> {
   const names = checkedNames(given)
   checkAction(action)
@@ -125,6 +137,7 @@ export async function runLocked<Result>(
     if (error === settings.signal?.reason) throw error
     throw withSubject(error, `lock ${names.map(quoted).join(', ')}`)
   }
+  onAcquired?.()
   const use: HandleUsage = { lease: held.lease, checksForLoss: false }
   const { result, seemsKept } = await connection.leases.holding(held.lease, async () => {
     const result = await connection.ownDeletions.during(held, () => action(handleFor(held, use)))

@@ -1,6 +1,6 @@
 /** One call of a job's handler: its signal, its time limit, and its outcome. */
 import { KontikiError } from '../../base/errors.ts'
-import type { CallClock } from '../../library/index.ts'
+import { type CallClock, withRequestSpans } from '../../library/index.ts'
 import type { Lease } from '../connection/lease.ts'
 import type { StoreOperation } from '../keys/keyspace.ts'
 import { delayOf } from './settings.ts'
@@ -104,10 +104,15 @@ export class Attempt {
     this.#stopSignal = stopped
   }
 
+  /** Whether `run` will call the handler. */
+  get canStart(): boolean {
+    return this.#lease.isValid && this.#interruption === null
+  }
+
   /** Aborts the signal. The outcome is `setback`, unless the handler succeeds unaware of it. */
   interrupt(setback: UnsuccessfulOutcome): void {
     this.#interruption ??= setback
-    this.#controller?.abort(setback.error)
+    withRequestSpans(() => this.#controller?.abort(setback.error))
   }
 
   /** Ends an interrupted attempt without waiting for its handler. */
@@ -121,7 +126,7 @@ export class Attempt {
     clock: CallClock,
     timeLimitMs: number | null,
   ): Promise<Outcome> {
-    if (!this.#lease.isValid || this.#interruption) return { kind: 'returned', error: null }
+    if (!this.canStart) return { kind: 'returned', error: null }
     const exceed = (): void => {
       const problem = `the job has exceeded its time limit of ${timeLimitMs} ms`
       this.interrupt({ kind: 'failed', error: new KontikiError('TIMEOUT', 'unknown', problem) })
@@ -139,7 +144,7 @@ export class Attempt {
 
   async #callHandler(handle: (run: JobRun) => unknown, run: JobRun): Promise<Outcome> {
     try {
-      const result = await handle(run)
+      const result = await withRequestSpans(() => handle(run))
       // A handler that has watched its signal may have returned early, so it has not succeeded.
       if (this.#handlerChecksAbort && this.#interruption) return this.#interruption
       return { kind: 'done', result, changes: run.changes }

@@ -19,6 +19,7 @@ import {
   queryOptions,
   quoted,
   withAnySignal,
+  withoutRequestSpans,
 } from '../../library/index.ts'
 import type { Operation, TransactionRequest } from '../../store/index.ts'
 import type { StoreConnection } from '../connection/connection.ts'
@@ -135,7 +136,9 @@ export class Queue<Input = unknown, Result = unknown, Value = unknown> {
       const error = new OptionError('add', 'takes an input and settings, and no name of the job')
       throw withSubject(error, `add to the queue ${quoted(this.#access.keys.name)}`)
     }
-    return await this.#add(input, settings)
+    const { connection, keys } = this.#access
+    const add = () => this.#add(input, settings)
+    return await (connection.spans?.send(keys.name, add) ?? add())
   }
 
   async #add(
@@ -196,11 +199,20 @@ export class Queue<Input = unknown, Result = unknown, Value = unknown> {
       throw new OptionError('jobs', `${rule}; it is ${quoted(jobs)}`)
     }
     const deadline = Deadline.start({ signal: settings.signal }, this.#access.connection.runtime)
-    return await addEach(jobs, deadline, (job, onEncoded) => {
-      if (!('input' in Object(job))) throw new OptionError('jobs', `${rule}; one is ${quoted(job)}`)
-      const { input, ...own } = job
-      checkNames('addAll', own, jobOptions)
-      return this.#add(input, { ...own, ...settings }, onEncoded)
+    const addJobs = () =>
+      addEach(jobs, deadline, (job, onEncoded) => {
+        if (!('input' in Object(job)))
+          throw new OptionError('jobs', `${rule}; one is ${quoted(job)}`)
+        const { input, ...own } = job
+        checkNames('addAll', own, jobOptions)
+        return this.#add(input, { ...own, ...settings }, onEncoded)
+      })
+    const { connection, keys } = this.#access
+    if (connection.spans === null) return await addJobs()
+    return await connection.spans.send(keys.name, async (span) => {
+      const results = await addJobs()
+      span.setAttributes({ 'messaging.batch.message_count': results.length })
+      return results
     })
   }
 
@@ -233,7 +245,7 @@ export class Queue<Input = unknown, Result = unknown, Value = unknown> {
       report: createErrorReporter(this.#access, settings.onError),
     }
     const signals = [this.#access.connection.closed, settings.signal]
-    return withAnySignal(signals, (stopped) => work(worker, stopped))
+    return withAnySignal(signals, (stopped) => withoutRequestSpans(() => work(worker, stopped)))
   }
 
   /**

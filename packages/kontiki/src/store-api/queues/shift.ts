@@ -7,12 +7,19 @@
 import { AsyncResource } from 'node:async_hooks'
 import { latin1Encode, noBytes } from '../../base/bytes.ts'
 import { KontikiError } from '../../base/errors.ts'
-import { onAbort, waitAtMost, withAnySignal } from '../../library/index.ts'
+import {
+  errorAttributes,
+  markFailed,
+  onAbort,
+  type Span,
+  waitAtMost,
+  withAnySignal,
+} from '../../library/index.ts'
 import type { Operation } from '../../store/index.ts'
 import { putOf } from '../connection/connection.ts'
 import { StoreError } from '../connection/errors.ts'
 import type { Lease } from '../connection/lease.ts'
-import { Attempt, blockedWorkerAdvice, type UnsuccessfulOutcome } from './attempt.ts'
+import { Attempt, blockedWorkerAdvice, type Outcome, type UnsuccessfulOutcome } from './attempt.ts'
 import { Backlog } from './backlog.ts'
 import { waitForClosingWorkers } from './closing.ts'
 import { type ClaimedJob, type Ending, JobEndings } from './endings.ts'
@@ -312,18 +319,25 @@ export class Shift {
   }
 
   async #runAttempt(claim: Claim, job: ClaimedJob, revision: number): Promise<Ending> {
-    const { connection, handle, rules } = this.#worker
+    const { connection, handle, keys, rules } = this.#worker
     const record = decodeRecord(job.stored)
     if (!record) return this.#endings.invalid(job)
     // Return the job unstarted if the shift has stopped while the claim was pending.
     if (this.#backlog === null) claim.attempt.interrupt({ kind: 'returned', error: null })
-    const outcome = await claim.attempt.run(
-      (run) => handle(record.input, run),
-      { id: job.id, attempt: record.attempt + 1, fencingToken: revision },
-      connection.runtime,
-      rules.timeLimitMs,
-    )
-    return await this.#endings.after(job, record, outcome)
+    const attempt = record.attempt + 1
+    const runHandler = async (span?: Span): Promise<Ending> => {
+      const outcome = await claim.attempt.run(
+        (run) => handle(record.input, run),
+        { id: job.id, attempt, fencingToken: revision },
+        connection.runtime,
+        rules.timeLimitMs,
+      )
+      const ending = await this.#endings.after(job, record, outcome)
+      if (span !== undefined) reportOutcome(span, outcome, ending)
+      return ending
+    }
+    if (connection.spans === null || !claim.attempt.canStart) return await runHandler()
+    return await connection.spans.process(keys.name, attempt, runHandler)
   }
 
   #cancel(value: Uint8Array): void {
@@ -367,6 +381,13 @@ export class Shift {
     await untilAborted(stopped, idle)
     await wait(outcomesTimeoutMs, idle)
   }
+}
+
+/** Adds the outcome to an attempt's span. A returned job, as after `RetryLater`, is no error. */
+function reportOutcome(span: Span, outcome: Outcome, { last }: Ending): void {
+  const failure = outcome.kind === 'failed' ? outcome : last
+  span.setAttributes({ 'kontiki.job.outcome': failure ? 'failed' : outcome.kind })
+  if (failure) markFailed(span, errorAttributes(failure.error))
 }
 
 /** Returns the value that a transaction has read, or null if it has made no read. */

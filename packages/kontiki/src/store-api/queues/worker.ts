@@ -1,6 +1,6 @@
 /** `queue.work`: runs jobs under a lease, and gets a new lease after each loss, until stopped. */
 import { withSubject } from '../../base/errors.ts'
-import { quoted, waitAtMost } from '../../library/index.ts'
+import { quoted, waitAtMost, withRequestSpans } from '../../library/index.ts'
 import type { Operation } from '../../store/index.ts'
 import { StoreError } from '../connection/errors.ts'
 import { isTemporary, retryMs, withRetry } from '../connection/retry.ts'
@@ -78,5 +78,5 @@ export function createErrorReporter(
     }
     await (onError && failed ? onError(error, id, failed) : (onError ?? warn)(error, id))
   }
-  return (...given) => report(...given).catch((thrown) => warn(thrown))
+  return (...given) => withRequestSpans(() => report(...given)).catch((thrown) => warn(thrown))
 }

@@ -6,7 +6,13 @@
 import { withSubject } from '../../base/errors.ts'
 import { checkCount } from '../../base/options.ts'
 import { KontikiError } from '../../client/index.ts'
-import { onAbort, quoted, withAnySignal } from '../../library/index.ts'
+import {
+  onAbort,
+  quoted,
+  withAnySignal,
+  withoutRequestSpans,
+  withRequestSpans,
+} from '../../library/index.ts'
 import { jsonCodec } from '../../state-machine/index.ts'
 import type { Condition, KeyValue, StoreCommand, StoreResult } from '../../store/index.ts'
 import { bytesOf, putOf, type StoreConnection, unexpected } from '../connection/connection.ts'
@@ -121,7 +127,9 @@ export class PeriodicTask {
   ) {
     checkCount('attempts', attempts)
     // An `onError` that rejects must not crash the process.
-    const onError = (error: unknown): void => void Promise.resolve(report(error)).catch(warn)
+    const onError = (error: unknown): void => {
+      Promise.resolve(withRequestSpans(() => report(error))).catch(warn)
+    }
     const timeLimitMs = timeLimit === undefined ? null : secondsOf('timeLimit', timeLimit) * 1000
     this.#connection = connection
     this.#name = name
@@ -140,7 +148,10 @@ export class PeriodicTask {
   async repeat(signal: AbortSignal): Promise<void> {
     const stop = new AbortController()
     await withAnySignal([signal, stop.signal], (ended) => {
-      const loops = [this.#followSchedule(ended), this.#followRequests(ended)]
+      const loops = withoutRequestSpans(() => [
+        this.#followSchedule(ended),
+        this.#followRequests(ended),
+      ])
       return Promise.all(loops.map((loop) => loop.finally(() => stop.abort())))
     })
   }

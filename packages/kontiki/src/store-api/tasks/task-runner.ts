@@ -1,6 +1,6 @@
 /** Runs the function of a periodic task within its time limit, and reports how the run went. */
 import { KontikiError } from '../../client/index.ts'
-import { quoted, withAnySignal } from '../../library/index.ts'
+import { quoted, withAnySignal, withRequestSpans } from '../../library/index.ts'
 import type { StoreConnection } from '../connection/connection.ts'
 import type { HeldLock, HeldLocks } from '../locks/locks.ts'
 import type { Schedule } from './schedule.ts'
@@ -58,10 +58,16 @@ export class TaskRunner {
     const end = this.status.begin({ lock: held.revision, slotAt, isRequested })
     const cancelWarning = this.#warnIfLong(slotAt)
     let written: Promise<void> | undefined
-    try {
-      const result = await this.#call({ ...slot, isHeld: () => held.lease.isValid })
+    const attempt = async (): Promise<unknown> => {
+      const isHeld = (): boolean => held.lease.isValid
+      const result = await withRequestSpans(() => this.#call({ ...slot, isHeld }))
       // With retries, a return after an abort counts as a failure: the task may have stopped early.
       if (this.#definition.attempts > 1) slot.signal.throwIfAborted()
+      return result
+    }
+    try {
+      const { spans } = this.#connection
+      const result = await (spans?.task(this.#definition.name, attempt) ?? attempt())
       if (this.#connection.closed.aborted) {
         this.#warnOfInterruption(slotAt, held.revision, 'its store has closed before its end')
       }
