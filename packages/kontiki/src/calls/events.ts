@@ -21,9 +21,12 @@ const minorWarnings: ReadonlySet<string> = new Set([
   'WAITING',
 ])
 
+/** The minimum interval between two process warnings with the same code. */
+const repeatIntervalMs = 60 * 60_000
+
 export class PortableEmitter {
-  /** The codes that were already passed to `process.emitWarning`. */
-  readonly #warnedCodes = new Set<string>()
+  /** When each code was last passed to `process.emitWarning`. */
+  readonly #warnedAt = new Map<string, number>()
   /** Each listener is mapped to a function that calls it. */
   readonly #listeners = new Map<keyof ServerEvents, Map<unknown, (event: never) => void>>()
 
@@ -66,8 +69,11 @@ export class PortableEmitter {
   }
 
   #warnProcess({ code, text }: ServerEvents['warning']): void {
-    if (minorWarnings.has(code) || this.#warnedCodes.has(code)) return
-    this.#warnedCodes.add(code)
+    if (minorWarnings.has(code)) return
+    const elapsedMs = Math.abs(Date.now() - (this.#warnedAt.get(code) ?? -Infinity))
+    // TLS limits each kind of its warnings itself. A refused connection must not hide an expiry.
+    if (code !== 'CERTIFICATE' && elapsedMs < repeatIntervalMs) return
+    this.#warnedAt.set(code, Date.now())
     const details = { type: 'KontikiWarning', code: `KONTIKI_${code}` }
     // `process` is undefined in a browser.
     globalThis.process?.emitWarning?.(printable(text), details)

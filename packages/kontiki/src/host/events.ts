@@ -30,8 +30,9 @@ export interface ServerEvents {
   readonly decision: { readonly text: string }
   /**
    * A condition that an operator should look at, as one line of text: rejected servers, a full
-   * disk, or what the server waits for before it participates. Without a listener, the first
-   * serious warning of each code becomes a warning of the process, with `KONTIKI_` before its code.
+   * disk, or what the server waits for before it participates. Without a listener, a serious
+   * warning becomes a process warning, with `KONTIKI_` before its code. Each code except
+   * `CERTIFICATE` is then printed at most once an hour.
    */
   readonly warning: { readonly code: string; readonly text: string }
   /**
