@@ -168,6 +168,7 @@ export class ClusterPage {
     } else if (request.method === 'POST' && path === '/act')
       void this.#handleAction(request, response)
     else if (request.method !== 'GET') endResponse(response, 405, 'This can only be read.')
+    else if (path === '/limited-token') this.#sendLimitedToken(request, response)
     else if (path === '/events') this.#openEventStream(request, response)
     else void this.#site.answer(path, response)
   }
@@ -208,6 +209,12 @@ export class ClusterPage {
     } catch (error) {
       endResponse(response, 400, error instanceof Error ? error.message : String(error))
     }
+  }
+
+  /** An `EventSource` cannot set headers, so the page puts the limited token into that URL. */
+  #sendLimitedToken(request: IncomingMessage, response: ServerResponse): void {
+    if (!this.#checkToken(tokenOf(request), response)) return
+    endResponse(response, 200, limitedToken(this.#token))
   }
 
   #openEventStream(request: IncomingMessage, response: ServerResponse): void {
@@ -315,8 +322,10 @@ function isSameToken(token: string, other: string): boolean {
   return given.length === needed.length && timingSafeEqual(given, needed)
 }
 
-/** Returns the request's token. The page puts it in the URL: `Authorization` is for passwords. */
+/** Returns the request's token. The page uses its own header: `Authorization` has passwords. */
 function tokenOf({ url = '', headers }: IncomingMessage): string {
+  const inHeader = headers['kontiki-token']
+  if (typeof inHeader === 'string') return inHeader
   const inAddress = new URLSearchParams(url.split('?')[1]).get('token')
   return inAddress ?? headers.authorization?.replace(/^Bearer /, '') ?? ''
 }

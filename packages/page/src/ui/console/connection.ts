@@ -7,7 +7,7 @@ import type {
 } from '@kontiki/server/internal/console/messages.js'
 import { batch, computed, type ReadonlySignal, type Signal, signal } from '@preact/signals'
 import { useEffect, useState } from 'preact/hooks'
-import { token } from '../shared/server.ts'
+import { tokenHeaders } from '../shared/server.ts'
 
 export const health: Signal<Health | null> = signal(null)
 
@@ -42,8 +42,13 @@ const pauseFactor = 5
 
 /** Sends a request to the console's server. Rejects with the server's error text. */
 export async function post(name: string, request: object, signal?: AbortSignal): Promise<Response> {
-  const settings = { method: 'POST', body: JSON.stringify(request), signal: signal ?? null }
-  const response = await fetch(`console/${name}?token=${token()}`, settings).catch(() => {
+  const settings = {
+    method: 'POST',
+    headers: tokenHeaders(),
+    body: JSON.stringify(request),
+    signal: signal ?? null,
+  }
+  const response = await fetch(`console/${name}`, settings).catch(() => {
     throw new Error(noAnswerMessage)
   })
   if (response.ok) return response

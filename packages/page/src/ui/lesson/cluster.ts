@@ -4,7 +4,7 @@
  */
 import { batch, type Signal, signal } from '@preact/signals'
 import { type Report, Reports } from '../../engine/reports.ts'
-import { hasConsole, supportedCommands, token } from '../shared/server.ts'
+import { fetchLimitedToken, hasConsole, supportedCommands, tokenHeaders } from '../shared/server.ts'
 import * as player from './player.ts'
 
 /** Why the last action was rejected; null if it was not. */
@@ -16,23 +16,27 @@ export const isConnected: Signal<boolean> = signal(true)
 /** Above this many moments, the recording's older half is pruned to those with story lines. */
 const momentsMax = 20_000
 
-let stream: EventSource | null = null
+let openedStream: Promise<EventSource> | null = null
 
 const source: player.Source = {
   isReal: true,
   extend: () => {},
   act: (text, onRejected) => void act(text, onRejected),
   leave: () => {
-    stream?.close()
-    stream = null
+    void openedStream?.then((stream) => stream.close())
+    openedStream = null
   },
 }
 
 export function openCluster(): void {
-  if (stream !== null) return
+  if (openedStream !== null) return
   player.pause()
   player.setSource(source)
-  stream = new EventSource(`events?token=${token()}`)
+  openedStream = fetchLimitedToken().then(openStream)
+}
+
+function openStream(token: string): EventSource {
+  const stream = new EventSource(`events?token=${token}`)
   let reports = new Reports([])
   // Reports are recorded in batches, because a new page receives minutes of history at once.
   let waiting: Report[] = []
@@ -63,6 +67,7 @@ export function openCluster(): void {
   stream.onerror = () => {
     isConnected.value = false
   }
+  return stream
 }
 
 /** Maps scenario commands to the names that the real servers use for them. */
@@ -82,8 +87,9 @@ async function act(text: string, onRejected?: () => void): Promise<void> {
   const [, word = '', server = '', command] = /^(\w+) (\S+)(?: "(.*)")?$/.exec(text) ?? []
   player.showLiveView()
   try {
-    const response = await fetch(`act?token=${token()}`, {
+    const response = await fetch('act', {
       method: 'POST',
+      headers: tokenHeaders(),
       body: `${serverCommands[word] ?? word} ${command ?? server}`,
     })
     if (!response.ok) onRejected?.()

@@ -19,6 +19,21 @@ export function token(): string {
   return given ?? load('sessionStorage', 'token') ?? ''
 }
 
+/** Returns the headers with the token. In a URL, the token would reach the logs of proxies. */
+export function tokenHeaders(): Record<string, string> {
+  return { 'kontiki-token': token() }
+}
+
+/** Fetches the token that may appear in URLs and logs; '' if the server does not send it. */
+export async function fetchLimitedToken(): Promise<string> {
+  try {
+    const response = await fetch('limited-token', { headers: tokenHeaders() })
+    return response.ok ? (await response.text()).trim() : ''
+  } catch {
+    return ''
+  }
+}
+
 /** Returns the URL hash that selects the real cluster. */
 export function clusterHash(): string {
   return `#cluster=${token()}`
