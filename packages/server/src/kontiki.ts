@@ -215,13 +215,20 @@ function usageLines(
   commands: readonly string[],
   program: string,
 ): string {
-  const complaint = text
+  const complaint = withoutCredentials(text)
     .trim()
     .replace(/^error: /, '')
     .replace(/\s*\n\s*/g, ' ')
   const first = args.find((arg) => !arg.startsWith('-'))
   const help = commands.includes(first ?? '') ? `${program} ${first} --help` : `${program} --help`
   return `${program}: ${complaint}\n${program}: see ${help}\n`
+}
+
+/** Removes the secret from commander's complaint about `--secret=X` or `--user name:password`. */
+function withoutCredentials(complaint: string): string {
+  return complaint
+    .replace(/(unknown option '--[\w-]*(?:secret|password|token|key|user)[\w-]*=).*'/s, "$1...'")
+    .replace(/(option '--user <name>' \w+ '[^:']*:).*' is invalid/s, "$1...' is invalid")
 }
 
 /** Prints the error, unless commander has already done so, and returns the exit status. */

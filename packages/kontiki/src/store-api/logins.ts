@@ -173,7 +173,7 @@ export class Passwords {
       if (await matches()) return true
       for (const failures of limits) failures.count += 1
       const isWithinLimit = (limits[1] as LoginFailures).count <= failuresOfUserMax
-      if (isWithinLimit) this.#settings.onFailedLogin?.(name, address)
+      if (isWithinLimit) this.#settings.onFailedLogin?.(this.#loggedName(name), address)
       return false
     }
     const known = this.#cachedChecks.get(key)
@@ -188,6 +188,11 @@ export class Passwords {
     }
     if (await check) return { kind: 'user', name, passwordRevision }
     throw new StoreError('wrongPassword')
+  }
+
+  /** Cuts an unknown name at its colon, since it may be `name:password`, as `etcdctl` takes it. */
+  #loggedName(name: string): string {
+    return this.#access.users.has(name) ? name : name.replace(/:.*/s, ':...')
   }
 
   #failuresOf(key: string, countMax: number): LoginFailures {
