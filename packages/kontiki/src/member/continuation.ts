@@ -12,7 +12,7 @@ import {
   SessionMachine,
   writeSection,
 } from '../state-machine/index.ts'
-import { readStoreSnapshot, writeStoreSnapshot } from '../store/index.ts'
+import { readStoreSnapshot, type SnapshotHeader, writeStoreSnapshot } from '../store/index.ts'
 
 /** The indexes to skip if the clock is wrong: enough for 115 days at 100,000 changes a second. */
 const defaultSkippedIndexes = 1e12
@@ -58,10 +58,15 @@ export function snapshotAfter(
 
 /** Returns the revision in the snapshot of a store's server. */
 export function revisionIn(snapshot: Iterable<Uint8Array>): number {
+  return storeHeaderIn(snapshot).revision
+}
+
+/** Returns the store's header in the snapshot of a store's server. */
+export function storeHeaderIn(snapshot: Iterable<Uint8Array>): SnapshotHeader {
   const reader = new SectionReader(snapshot)
   // Skip the first section, which holds the sessions. The store follows it.
   for (const _ of reader.section());
-  return readStoreSnapshot(reader.section()).header.revision
+  return readStoreSnapshot(reader.section()).header
 }
 
 /**

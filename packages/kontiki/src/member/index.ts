@@ -5,7 +5,13 @@
 
 export { clusterExistsMarkerName } from '../storage/index.ts'
 export { clusterIdOf } from './cluster-identity.ts'
-export { indexAfterRestore, revisionIn, snapshotAfter, withRevision } from './continuation.ts'
+export {
+  indexAfterRestore,
+  revisionIn,
+  snapshotAfter,
+  storeHeaderIn,
+  withRevision,
+} from './continuation.ts'
 export type { DataPlan, MemberData, Start } from './data.ts'
 export { openData, withStorage } from './data.ts'
 export type { DataParts } from './directory.ts'

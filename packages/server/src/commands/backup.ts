@@ -27,7 +27,13 @@ import {
   partsOf,
   type ReadableFile,
 } from 'kontiki/internal/library'
-import { backupMark, indexAfterRestore, revisionIn, withRevision } from 'kontiki/internal/member'
+import {
+  backupMark,
+  indexAfterRestore,
+  revisionIn,
+  storeHeaderIn,
+  withRevision,
+} from 'kontiki/internal/member'
 import { emptyConfiguration, encodeConfiguration } from 'kontiki/internal/raft'
 import type { ClusterRecord, SegmentedLog } from 'kontiki/internal/storage'
 import { markStore } from 'kontiki/internal/store-api'
@@ -191,12 +197,20 @@ async function restore(name: string, given: RestoreFlags): Promise<void> {
       ...(given.id === undefined
         ? ['With the setting id or a list of servers, restore with --id instead.']
         : withList),
+      ...(found.isStore ? [accessReminder(found)] : []),
       securityReminder,
     ]
     process.stdout.write(`${lines.join('\n')}\n`)
   } finally {
     file.close()
   }
+}
+
+/** A restore also undoes later changes of access control, including its activation. */
+function accessReminder({ content }: CheckedBackup): string {
+  return storeHeaderIn(content()).access?.isEnabled === true
+    ? 'Access control is on, with the users and passwords of the backup. Repeat later changes.'
+    : 'Access control is off in this backup. If you enabled it later, enable it again.'
 }
 
 /** Warns if the disk is too full for the first start, which rewrites and unpacks the snapshot. */
