@@ -12,6 +12,7 @@ import {
 } from 'node:crypto'
 import { OptionError } from '../base/options.ts'
 import type { TlsFiles } from './tls.ts'
+import { weaknessOf } from './weak-secret.ts'
 import { authorityName, authorityPurposes, certificateOf, purposesOf } from './x509.ts'
 
 /** The minimum length of a secret. A peer that has seen a certificate can test guesses offline. */
@@ -25,7 +26,8 @@ const noExpiry = new Date('9999-12-31T23:59:59Z')
  * {@link OptionError}, whose message never contains a secret.
  */
 export function tlsForSecrets(given: unknown): TlsFiles {
-  const authorities = secretsIn(given).map(authorityKeyOf)
+  const secrets = secretsIn(given)
+  const authorities = secrets.map(authorityKeyOf)
   const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' })
   const signer = authorities[0] as KeyObject
   const options = {
@@ -37,8 +39,23 @@ export function tlsForSecrets(given: unknown): TlsFiles {
     key: privateKey.export({ type: 'pkcs8', format: 'pem' }),
     requestCert: true,
   }
-  const rules = { options, checksServers: true, ofSecrets: authorities.map(authorityName) }
+  const rules = {
+    options,
+    checksServers: true,
+    ofSecrets: authorities.map(authorityName),
+    secretWeaknesses: weaknessesOf(secrets),
+  }
   return { caFile: '', certFile: '', keyFile: '', rules }
+}
+
+/** Describes each secret that looks guessable, without quoting any of it. */
+function weaknessesOf(secrets: readonly string[]): string[] {
+  return secrets.flatMap((secret, at) => {
+    const weakness = weaknessOf(secret)
+    if (weakness === null) return []
+    if (secrets.length === 1) return `the secret looks like ${weakness}`
+    return `the ${at === 0 ? 'first' : 'second'} of the two secrets looks like ${weakness}`
+  })
 }
 
 /** Parses the setting `secret`, which has one secret, or two during a rotation. */
@@ -47,16 +64,34 @@ export function secretsIn(given: unknown): string[] {
   if (!texts.every((one) => typeof one === 'string')) {
     throw new OptionError('secret', 'must be a string, or an array of two')
   }
-  const secrets = texts.flatMap((text) => text.trim().split(/\s*[,\n]\s*/))
+  const secrets = texts.flatMap((text) =>
+    joinWrappedBase64(text)
+      .trim()
+      .split(/\s*[,\n]\s*/),
+  )
+  const counting = 'each line or part between commas counts as a secret, even a comment'
   if (secrets.length === 0 || secrets.some(({ length }) => length < secretLengthMin)) {
     const rule = `must have at least ${secretLengthMin} characters, without commas`
-    throw new OptionError('secret', `${rule}; create one with: openssl rand -hex 32`)
+    const hint = secrets.length > 1 ? ` (${counting})` : ''
+    throw new OptionError('secret', `${rule}${hint}; create one with: openssl rand -hex 32`)
   }
   if (secrets.length <= 2) return secrets
   throw new OptionError(
     'secret',
-    `must be one, or two during a change; there are ${secrets.length}`,
+    `must be one, or two during a change; there are ${secrets.length} (${counting})`,
   )
+}
+
+/** A full line of `openssl rand -base64` or `base64`, and a last line too short for a secret. */
+const wrappedBase64 =
+  /(?<![^\s,])([a-z\d+/]{64}|[a-z\d+/]{76})\s*\n\s*((?:[a-z\d+/=]{4}){1,7})(?=\s*([,\n]|$))/gi
+
+/** Joins the two lines that `openssl rand -base64 64` prints. Two valid secrets stay separate. */
+function joinWrappedBase64(text: string): string {
+  return text.replace(wrappedBase64, (lines, first: string, rest: string) => {
+    const isHex = /^[\da-f]+$/i.test(first)
+    return isHex ? lines : first + rest
+  })
 }
 
 /** Derives the authority's key (about 10 ms). Changing the parameters would break compatibility. */

@@ -158,6 +158,12 @@ export class TcpListener {
     return address?.port ?? 0
   }
 
+  /** The IP address that the listener is bound to; null if it does not listen. */
+  get host(): string | null {
+    const address = this.#server?.address() as AddressInfo | null | undefined
+    return address?.address ?? null
+  }
+
   /** The current number of connections, and the memory of their buffers. */
   get status(): { clients: number; servers: number; undecided: number; bufferBytes: number } {
     const { undecided, client, server } = this.#slots

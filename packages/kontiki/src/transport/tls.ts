@@ -9,7 +9,7 @@
  * those without an authority.
  */
 
-import { X509Certificate } from 'node:crypto'
+import { constants, X509Certificate } from 'node:crypto'
 import { isIP, type Socket } from 'node:net'
 import {
   checkServerIdentity as checkHost,
@@ -28,6 +28,7 @@ import { formatAddress, plainAddress } from './addresses.ts'
 import { certificateBlocks, serverAuth, systemAuthorities, trustedPem } from './authorities.ts'
 import { systemCode, TransportError } from './errors.ts'
 import { lookup } from './host-names.ts'
+import { shownPath } from './shown-path.ts'
 
 /** The paths of the files for TLS, all in PEM format. */
 export interface TlsFiles {
@@ -56,6 +57,8 @@ export interface TlsRules {
    * this process's certificate. Their certificates are valid for every host.
    */
   readonly ofSecrets?: readonly string[]
+  /** A description of each shared secret that looks guessable. */
+  readonly secretWeaknesses?: readonly string[]
   /** Returns why a trusted certificate is refused; null if it is not. An exception refuses too. */
   readonly problemOf?: (certificate: DetailedPeerCertificate) => string | null
   /** Whether `problemOf` needs the issuers of a certificate. They take milliseconds to read. */
@@ -156,6 +159,11 @@ export class Credentials {
   /** Whether the certificate of a member contains its name. */
   get provesNames(): boolean {
     return this.#files.rules === undefined
+  }
+
+  /** A description of each shared secret that looks guessable. */
+  get secretWeaknesses(): readonly string[] {
+    return this.#files.rules?.secretWeaknesses ?? []
   }
 
   get #usesSecret(): boolean {
@@ -300,6 +308,10 @@ export class Credentials {
     if (this.provesNames) this.#checkClusterCertificate(chain, authorities)
     const ca = texts.ca && trustedPem(texts.ca, authorities)
     const options = { ...texts, ca, ...strict, ...rules?.options }
+    // A resumed session skips the check of the client's certificate, which may have expired since.
+    if (options.requestCert) {
+      options.secureOptions = (options.secureOptions ?? 0) | constants.SSL_OP_NO_TICKET
+    }
     const needed = [
       ...chain.map((one) => [certFile, one] as const),
       ...latestIssuer(chain, authorities).map((one) => [caFile, one] as const),
@@ -361,7 +373,7 @@ function readPemFile(path: string): string {
     return text
   } catch (error) {
     throw certificateError(
-      `cannot read ${path} (${systemCode(error)}); kontiki certs creates such files`,
+      `cannot read ${shownPath(path)} (${systemCode(error)}); kontiki certs creates such files`,
     )
   }
 }

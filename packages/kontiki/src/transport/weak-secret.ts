@@ -1,0 +1,88 @@
+/**
+ * Recognizes public text that has become a secret by mistake. The output of a random generator can
+ * contain any character, so each rule needs much more evidence than a leading `#`, `/` or `$`.
+ */
+
+const commentPatterns = [/^(#|\/[/*]|;|--|<!--).*\s/, /^#+[\da-f]+$/, /^#+[a-z_.-]+$/]
+
+const pathPatterns = [
+  /^\/(app|data|etc|home|mnt|nix|opt|root|run|srv|tmp|usr|var|Users|Volumes)\//,
+  // Base64 has slashes too, but it has capital letters, and no dots, hyphens or spaces.
+  /^(?=.*\/)~?[a-z\d_./-]+$/,
+  /^(?=.*[_. -])(~|\.{0,2}|\$[A-Z_]+)(\/[\w. -]+){2,}\/?$/,
+  /^([A-Za-z]:|\.{1,2}|\\)([\\/][\w. -]+){2,}$/,
+]
+
+/** Such as `op://vault/item` and `arn:aws:...`, which a platform should have resolved. */
+const referencePatterns = [/^[a-z][a-z\d+]+:\/\/[\w./-]{3}/, /^(arn|file|vault):[\w./:-]{8}/]
+
+const unexpandedPatterns = [
+  /^(\$[({]|\{\{|[`<]).*\s/,
+  /^(\$[({]|\{\{|<)[\w.:/?<-]+[)}>]+$/,
+  /^[$%][A-Z_]+%?$/,
+]
+
+const assignmentPatterns = [
+  /^(export \w+=|[\w.-]+ ?[:=] )/,
+  /^\w+=["']?[a-z]+:\/\//,
+  /^[A-Z][A-Z\d_]{2,}=["']?[a-z\d:/@._ -]+["']?$/,
+  /^[A-Z]{2,}(_[A-Z\d]{2,})+=["']?[\w+/:.-]+=*["']?$/,
+]
+
+const patternsByKind: Readonly<Record<string, readonly RegExp[]>> = {
+  'a comment': commentPatterns,
+  'a path': pathPatterns,
+  'a reference that was not resolved': referencePatterns,
+  'a variable or command that was not expanded': unexpandedPatterns,
+  'a line of a configuration file': assignmentPatterns,
+}
+
+/** Returns what a secret looks like, such as `a comment`; null if it may be random. */
+export function weaknessOf(secret: string): string | null {
+  // Some readers of environment files keep the quotes.
+  const text = secret.replace(/^(["'])(.*)\1$/, '$2')
+  for (const [kind, patterns] of Object.entries(patternsByKind)) {
+    if (patterns.some((pattern) => pattern.test(text))) return kind
+  }
+  if (isPlaceholder(text)) return 'a placeholder'
+  return isRepetitive(text) ? 'a simple pattern' : null
+}
+
+export function looksLikePath(text: string): boolean {
+  return pathPatterns.some((pattern) => pattern.test(text))
+}
+
+/** One of these words marks a placeholder. */
+const certainWords = /kontiki|openssl|placeholder|(change|replace)[ _-]?(me\b|me[_\d]|this)/i
+
+/** Two of these words mark a placeholder. A single one can be part of a generated passphrase. */
+const typicalWords = new RegExp(
+  'secret|password|change|replace|example|random|character|cluster|production|development|' +
+    '(?<![a-z])(the|this|your|here|for|from|with|not|only|very|long|key|dev|test|todo)(?![a-z])',
+  'gi',
+)
+
+/** Random text switches between digits, small letters and capitals at least this often. */
+const randomSwitchesMin = 8
+
+function isPlaceholder(text: string): boolean {
+  // A label does not weaken a random secret, as in `kontiki-prod-9f86d081...`.
+  const switches = text.match(/\d(?=[a-zA-Z])|[a-zA-Z](?=\d)|[a-z](?=[A-Z])/g) ?? []
+  if (switches.length >= randomSwitchesMin) return false
+  return certainWords.test(text) || (text.match(typicalWords) ?? []).length >= 2
+}
+
+const unpredictableCharactersMin = 10
+
+/** Whether nearly each character continues a run, as in `aaa` or `123`, or is a repetition. */
+function isRepetitive(text: string): boolean {
+  const triples = new Set<string>()
+  let unpredictable = 0
+  for (let at = 0; at < text.length; at++) {
+    const triple = text.slice(Math.max(0, at - 2), at + 1)
+    const continuesRun = at > 0 && Math.abs(text.charCodeAt(at) - text.charCodeAt(at - 1)) <= 1
+    if (!continuesRun && !triples.has(triple)) unpredictable += 1
+    triples.add(triple)
+  }
+  return unpredictable < unpredictableCharactersMin
+}
