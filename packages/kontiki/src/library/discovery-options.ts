@@ -49,7 +49,10 @@ export interface DiscoverySettings {
    * vote to a learner. Default: 20 s.
    */
   readonly handOverTimeoutMs?: number | undefined
-  /** Allows `discover` beyond loopback without `secret` or `tls`. Any host can then join. */
+  /**
+   * Accepts a port beyond loopback without `secret` or `tls`. Any host that reaches it has full
+   * access. Without this setting, `discover` is refused, and `servers` causes a warning.
+   */
   readonly insecure?: boolean | undefined
 }
 
@@ -159,7 +162,7 @@ function parseHostAndPort(option: string, address: string, portMin: number): Hos
   throw new OptionError(option, `must be an address; ${addressProblem(address)}`)
 }
 
-function isLoopback(host: string): boolean {
+export function isLoopback(host: string): boolean {
   return /^(localhost|127(\.\d+){3}|::1)$/.test(host)
 }
 

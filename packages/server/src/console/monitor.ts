@@ -13,8 +13,9 @@ import {
   type ReportedServer,
   viewOf,
 } from '../diagnosis/cluster-view.ts'
-import { findingsOf } from '../diagnosis/findings.ts'
+import { fault, findingsOf } from '../diagnosis/findings.ts'
 import { summarizeMachines } from '../diagnosis/machines.ts'
+import { securityProblems } from '../diagnosis/security.ts'
 import { kindOf, raisedAlarms } from '../etcd/index.ts'
 import { LockSearch } from './locks.ts'
 import type { Measurement, MemberRow } from './messages.ts'
@@ -96,6 +97,7 @@ export class Monitor {
     })
     const alarms = [...new Set(raisedAlarms(member.machine).map(kindOf))]
     const findings = [...findingsOf(clustersIn(reports), view), ...alarms.map(alarmFinding)]
+    const security = securityProblems(view)
     const commitIndex = highest(reports.map(({ status }) => status?.commitIndex ?? 0)) ?? 0
     this.#commitIndexes = [...this.#commitIndexes, commitIndex].slice(-2)
     this.#plots.add(at, view, this.#latencyMs)
@@ -107,8 +109,11 @@ export class Monitor {
       currentAt: this.#isCurrent(own, view, members)
         ? at
         : (this.#latestMeasurement?.currentAt ?? null),
-      problems: problemsOf(view, members, findings, alarms),
-      findings,
+      problems: [
+        ...problemsOf(view, members, findings, alarms),
+        ...security.map(({ title }) => ({ text: title, isOutage: false })),
+      ],
+      findings: [...findings, ...security.map(({ text }) => fault(null, text))],
       members,
       store: { revision, keys, leases, bytes, historyBytes, quotaBytes },
       machines: summarizeMachines(view),

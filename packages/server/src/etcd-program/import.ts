@@ -200,6 +200,8 @@ async function waitForOtherMembers(
     dataDir: importDirectoryIn(dataDir),
     join: true,
     tls,
+    // The flags of etcd have their own warning about a port without TLS.
+    insecure: true,
     listen: await listenerFor(own.address, listeners),
   })
   server.on('warning', ({ code, text }) => {
