@@ -69,7 +69,7 @@ export async function serve(
     logEventsOf(server, log)
     await probes.close()
     await openPorts(member, settings, calls, log, shutdown)
-    if (settings.discover !== undefined) void logReady(server, log)
+    if (settings.discover !== undefined) void logReady(server, settings, log)
     shutdown.runs(server)
     log.write('info', 'listening', listeningLine(settings, server), {
       address: settings.listen ?? server.address,
@@ -229,11 +229,17 @@ function logEventsOf(server: ByteServer, log: ServerLog): void {
 }
 
 /** Logs a line when the server becomes ready, which is when `/readyz` begins to succeed. */
-async function logReady(server: ByteServer, log: ServerLog): Promise<void> {
+async function logReady(
+  server: ByteServer,
+  { missingVoterMs }: ServeSettings,
+  log: ServerLog,
+): Promise<void> {
+  const condition = missingVoterMs === undefined ? '' : ', if all others are ready too'
+  const line = `ready: it is safe to stop the next instance${condition}`
   while (server.status().role !== 'stopped') {
     try {
-      await server.ready()
-      return log.write('info', 'ready', 'ready: it is safe to stop the next instance')
+      await server.ready({ missingVoterMs })
+      return log.write('info', 'ready', line)
     } catch {
       await delay(1000)
     }

@@ -148,6 +148,14 @@ const rows = {
     otherwise: '20s',
     help: 'the longest time that a stopping voter waits for a learner to take over its vote',
   },
+  missingVoterMs: {
+    flag: '--missing-voter <time>',
+    group: 'Discovery',
+    type: 'time',
+    range: ['0s', '720h'],
+    otherwise: 'no limit',
+    help: 'how long a starting voter waits for a voter that is down, before /readyz succeeds',
+  },
 
   bootstrap: {
     flag: '--bootstrap',

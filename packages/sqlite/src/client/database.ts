@@ -3,7 +3,7 @@
 import { randomUUID } from 'node:crypto'
 import { createReadStream, statSync } from 'node:fs'
 import { resolve as absolute } from 'node:path'
-import type { DiskCalls, OperationSettings, QuerySettings } from 'kontiki'
+import type { DiskCalls, OperationSettings, QuerySettings, ReadySettings } from 'kontiki'
 import { isBytes } from 'kontiki/internal/base/realms.js'
 import { sizeText } from 'kontiki/internal/base/space.js'
 import { checkTime } from 'kontiki/internal/client'
@@ -11,9 +11,11 @@ import {
   checkSignal,
   Deadline,
   knownOptions,
+  missingVoterMsOf,
   operationOptions,
   paceMethods,
   queryOptions,
+  readyOptions,
   readySteps,
   warnOnce,
 } from 'kontiki/internal/library'
@@ -197,12 +199,14 @@ export class Database extends Statements {
   }
 
   /** Resolves when the cluster answers and the migrations have run. Has no default timeout. */
-  async ready(given: OperationSettings = {}): Promise<void> {
+  async ready(given: ReadySettings = {}): Promise<void> {
     const route = this.#route
-    const deadline = Deadline.start(knownOptions('ready', given, operationOptions), route.runtime)
+    const settings = knownOptions('ready', given, readyOptions)
+    const missingVoterMs = missingVoterMsOf(settings)
+    const deadline = Deadline.start(settings, route.runtime)
     await catchUp(route, deadline.settings)
     if (!this.#isMigrated) await this.#awaitMigrations(deadline.settings)
-    await route.ready?.(deadline.settings)
+    await route.ready?.({ ...deadline.settings, missingVoterMs })
     if (route.copy === null) return
     await deadline.within(route.copy.announced(), 'this member has not announced its SQLite yet')
   }

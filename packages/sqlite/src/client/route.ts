@@ -1,5 +1,11 @@
 /** How a database reaches its cluster, and the waits that all of its calls share. */
-import type { DiskCalls, KontikiError, OperationSettings, QuerySettings } from 'kontiki'
+import type {
+  DiskCalls,
+  KontikiError,
+  OperationSettings,
+  QuerySettings,
+  ReadySettings,
+} from 'kontiki'
 import { Deadline } from 'kontiki/internal/library'
 import type { Query } from '../engine/commands.ts'
 import { SqlError } from '../engine/errors.ts'
@@ -28,7 +34,7 @@ export interface Route extends DiskCalls {
   /** Compares the checksums that all members report. Absent in a simulation. */
   readonly compare?: (settings: OperationSettings & { timeoutMs: number }) => Promise<void>
   /** Waits for the same conditions as a member's `ready`. */
-  readonly ready?: (settings: OperationSettings) => Promise<void>
+  readonly ready?: (settings: ReadySettings) => Promise<void>
   /** Pauses before a call of an inactive procedure is retried. If absent, the call just fails. */
   readonly pauseFor?: (name: string) => Promise<void> | undefined
 }
