@@ -12,15 +12,28 @@ function requiredInProduction(name: string): string | undefined {
   return env[name]
 }
 
+/** Random bytes in hexadecimal, or 32 of them in base64. */
+const randomText = /^([\da-f]{32,}|[\da-z+/]{43}=)$/i
+
+/** Refuses a placeholder, a path or a comment, which would otherwise work as a public secret. */
+function secret(name: string): string | undefined {
+  const text = requiredInProduction(name)
+  // The cluster has two secrets during a rotation.
+  const secrets = text?.trim().split(/\s*[,\n]\s*/) ?? []
+  if (secrets.every((one) => randomText.test(one))) return text
+  throw new Error(`${name} must be random; create it with: openssl rand -hex 32`)
+}
+
 export const config = {
   cluster: {
     dataDir: env.DATA ?? 'data',
     discover: env.DISCOVER,
     listen: env.LISTEN,
-    secret: env.KONTIKI_SECRET,
+    secret: env.DISCOVER || env.KONTIKI_SECRET ? secret('KONTIKI_SECRET') : undefined,
   },
+  missingVoterMs: wholeNumber('MISSING_VOTER_MS', 60_000),
   address: { host: env.HOST ?? '127.0.0.1', port: wholeNumber('PORT', 3000) },
-  sessionSecret: requiredInProduction('SESSION_SECRET') ?? 'this secret is only for development',
+  sessionSecret: secret('SESSION_SECRET') ?? 'this secret is only for development',
   paymentsUrl: requiredInProduction('PAYMENTS_URL'),
   requestsPerMinute: wholeNumber('REQUESTS_PER_MINUTE', 60),
   drainMs: wholeNumber('DRAIN_MS', env.NODE_ENV === 'production' ? 5000 : 0),

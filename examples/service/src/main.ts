@@ -27,7 +27,8 @@ store.server.on('warning', ({ code, text }) => app.log.warn({ code }, text))
 
 try {
   // If a migration fails, this instance exits before it listens, and the deploy stops here.
-  await store.ready({ signal: stopping.signal })
+  // If another instance stays down, a majority starts to serve after `missingVoterMs`.
+  await store.ready({ signal: stopping.signal, missingVoterMs: config.missingVoterMs })
 
   const orders = new Orders(store)
   app.register(probes, { store, stopping: stopping.signal, logLevel: 'warn' })
