@@ -98,6 +98,8 @@ export abstract class StoreConnection {
   leaderContact: { readonly connectedLeader: string | null } | null = null
   /** Asks the presumed leader for its status. Resolves with null after a second at the latest. */
   leaderStatus = async (): Promise<ServerStatus | null> => null
+  /** Sends the waiting messages of channels, before `close` disconnects. Never rejects. */
+  flushMessages: (() => Promise<void>) | null = null
   /** Reads from the local replica; null unless the store's member runs in this thread. */
   #localReads: LocalReads | null = null
   readonly #client: ByteClient
@@ -221,7 +223,7 @@ export abstract class StoreConnection {
   }
 
   /** The highest revision that any answer has contained. */
-  protected get seenRevision(): number {
+  get seenRevision(): number {
     return this.#seenRevision
   }
 
@@ -459,6 +461,7 @@ export abstract class StoreConnection {
   async #close(): Promise<void> {
     this.ended('the store was closed')
     if (!this.leases.isEmpty) await this.leases.close()
+    if (this.flushMessages !== null) await this.flushMessages()
     await this.disconnect()
   }
 }
