@@ -5,7 +5,7 @@
 import type { IncomingMessage } from 'node:http'
 import { BroadcastChannel } from 'node:worker_threads'
 import { type HostAndPort, hostAndPort } from 'kontiki/internal/base/server-address.js'
-import { credentialsOf, ObservingClient } from 'kontiki/internal/library'
+import { credentialsOf, ObservingClient, withoutRequestSpans } from 'kontiki/internal/library'
 import { anonymous, type Principal } from 'kontiki/internal/store'
 import { certifiedUser, type RunningStore } from 'kontiki/internal/store-api'
 import { certifiedNameOf } from 'kontiki/internal/transport'
@@ -90,7 +90,10 @@ export function extend(
     events.close()
   }
   member.guard.onQueue = audit
-  return openStorePage(`127.0.0.1:${port}`, member, [{ id, address }], { audit, forcesHttp: true })
+  // An open console polls the store, which must not fill the program's traces.
+  return withoutRequestSpans(() =>
+    openStorePage(`127.0.0.1:${port}`, member, [{ id, address }], { audit, forcesHttp: true }),
+  )
 }
 
 async function userOf(

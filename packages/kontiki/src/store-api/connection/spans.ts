@@ -17,7 +17,7 @@ export class StoreSpans {
     this.#tracer = tracer
   }
 
-  /** Reports all attempts at a request as one, so that a handled error does not look like one. */
+  /** Gives all attempts at a request one span, so that a handled error is not reported. */
   request<Result>(name: string, send: () => Promise<Result>): Promise<Result> {
     if (areRequestSpansSuppressed()) return send()
     const attributes = { 'db.system.name': 'kontiki', 'db.operation.name': name }
@@ -66,6 +66,7 @@ export class StoreSpans {
 
   /** The write has no span, because messages from several traces share it. */
   publish<Result>(channel: string, send: () => Promise<Result>): Promise<Result> {
+    if (areRequestSpansSuppressed()) return send()
     const attributes = { ...messaging('publish', 'send'), 'messaging.destination.name': channel }
     const options = { kind: spanKinds.client, attributes }
     // A program can have a channel for each room, so the span's name omits the channel.
