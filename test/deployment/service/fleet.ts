@@ -5,7 +5,7 @@ import { waitFor } from '../../harness/waiting.ts'
 import { Balancer } from './balancer.ts'
 
 export const instances = [0, 1, 2]
-export const secret = '0123456789abcdef'.repeat(4)
+export const secret = '5b0e7d91c3a8f4265d17e9b08c4fa362'
 
 export class Fleet {
   readonly balancer: Balancer
