@@ -54,6 +54,8 @@ export { bytesCodec, JsonError, jsonCodec, textCodec } from './state-machine/ind
 export type {
   AddResult,
   CampaignSettings,
+  Channel,
+  ChannelMessage,
   ConnectedStoreSettings,
   ElectedLeader,
   EntriesSettings,
@@ -82,6 +84,7 @@ export type {
   StoreMachines,
   StoreOperation,
   StoreTransaction,
+  SubscribeSettings,
   TransactionOutcome,
   UpdateSettings,
   WatchSettings,

@@ -279,6 +279,12 @@ function createJsonCodec<T>(rules: JsonRules, check = (value: unknown) => value 
   return codec
 }
 
+/** Returns a value as JSON text. Throws a {@link JsonError} about `name` if it is not JSON. */
+export function strictJsonText(value: unknown, name: string): string {
+  checkJson(value, name, 0, valueRules)
+  return JSON.stringify(value)
+}
+
 const textDecoders = new WeakMap<object, (text: string) => unknown>()
 
 /**

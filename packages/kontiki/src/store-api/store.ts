@@ -1,6 +1,6 @@
 /**
  * The replicated store that `openStore` and `connectStore` return. It adds leases, locks,
- * elections, scheduled tasks and job queues to the keys of a {@link Keyspace}.
+ * elections, scheduled tasks, job queues and channels to the keys of a {@link Keyspace}.
  */
 
 import {
@@ -22,6 +22,8 @@ import {
   withAnySignal,
 } from '../library/index.ts'
 import type { Codec } from '../state-machine/index.ts'
+import { Channel } from './channels/channel.ts'
+import { Outbox } from './channels/outbox.ts'
 import { ClusterProbe } from './cluster-probe.ts'
 import type { StoreConnection } from './connection/connection.ts'
 import type { Lease } from './connection/lease.ts'
@@ -43,6 +45,7 @@ export class Store<Value = unknown> extends Keyspace<Value> {
   readonly #preparations: Preparation[] = []
   #probe: ClusterProbe | null = null
   #queues: QueueContext<Value> | null = null
+  #outbox: Outbox | null = null
 
   static {
     addPreparation = (store, one) => {
@@ -230,9 +233,26 @@ export class Store<Value = unknown> extends Keyspace<Value> {
   }
 
   /**
+   * Returns the channel with this name, which carries JSON messages between all clients of the
+   * store. A channel needs no setup and no cleanup.
+   *
+   * @example
+   * ```ts
+   * const chat = store.channel<{ text: string }>('chat')
+   * const messages = chat.subscribe({ signal })
+   * await chat.publish({ text: 'hello' })
+   * for await (const { message } of messages) console.log(message.text)
+   * ```
+   */
+  channel<Message = unknown>(name: string): Channel<Message> {
+    this.#outbox ??= new Outbox(this.#connection)
+    return new Channel(this.#connection, this.#outbox, name)
+  }
+
+  /**
    * Ends all watches and leases, and closes the connections or, after `openStore`, the server of
    * this member. It aborts the signals of locks, and releases each when its action has ended. It
-   * waits for that for five seconds at most.
+   * waits for that for five seconds at most, and two more for unsent messages of channels.
    */
   close(): Promise<void> {
     return this.#connection.close()

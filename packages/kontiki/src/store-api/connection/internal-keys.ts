@@ -13,8 +13,11 @@ export const tasksPrefix = 'every/'
 /** The prefix of the keys of `store.queue`. Programs may use `queues/` for their own keys. */
 export const queuesPrefix = '_kontiki/queues/'
 
+/** The prefix of the keys of `store.channel`. */
+export const channelsPrefix = '_kontiki/channels/'
+
 /** All keys with these prefixes are internal. */
-export const reservedPrefixes: readonly string[] = [tasksPrefix, queuesPrefix]
+export const reservedPrefixes: readonly string[] = [tasksPrefix, queuesPrefix, channelsPrefix]
 
 const reservedPrefixBytes = reservedPrefixes.map(utf8Encode)
 
@@ -32,7 +35,7 @@ export function candidateSuffix(leaseId: bigint): Uint8Array {
   return utf8Encode(`/${leaseId.toString(16)}`)
 }
 
-/** Whether a key belongs to `store.every` or to `store.queue`. */
+/** Whether a key belongs to `store.every`, `store.queue` or `store.channel`. */
 export function isReserved(key: Uint8Array): boolean {
   return reservedPrefixBytes.some((prefix) => commonLength(key, prefix) === prefix.length)
 }
