@@ -16,6 +16,9 @@ const retried = /^(status|explain|member list)\b/
 const joinToken = /\b[0-9a-f]{32}\b/
 const confirmation = /(?<=--confirm )\S+/
 
+/** `kontiki kv` labels its output differently in a pipe, and the runbook shows a terminal. */
+const asTerminal = { NODE_OPTIONS: '--import=data:text/javascript,process.stdout.isTTY=true' }
+
 interface Step {
   readonly line: string
   readonly output: readonly string[]
@@ -145,11 +148,12 @@ class Site {
     const isDone = (ended: Ended): boolean =>
       ended.status === status && output.every((line) => asPattern(line).test(whole(ended)))
     const deadline = performance.now() + 30_000
-    let ended = await this.#workplace.run(args, '', this.#environment)
+    const environment = { ...this.#environment, ...(args[0] === 'kv' && asTerminal) }
+    let ended = await this.#workplace.run(args, '', environment)
     // The election may end a moment after servers start and stop.
     while (retried.test(args.join(' ')) && !isDone(ended) && performance.now() < deadline) {
       await sleep(50)
-      ended = await this.#workplace.run(args, '', this.#environment)
+      ended = await this.#workplace.run(args, '', environment)
     }
     this.#printed = whole(ended)
     for (const line of output) expect(whole(ended)).toMatch(asPattern(line))
