@@ -64,7 +64,9 @@ beforeAll(async () => {
   await installPackage(project)
   const link = (target: string, name: string) =>
     symlinkSync(target, join(project, 'node_modules', name), 'dir')
-  for (const name of ['@types', 'drizzle-orm']) link(join(root, 'node_modules', name), name)
+  for (const name of ['@types', 'drizzle-orm', 'socket.io-adapter']) {
+    link(join(root, 'node_modules', name), name)
+  }
   const driver = await provideDriver()
   if (driver !== null) link(driver, 'better-sqlite3')
   for (const extension of ['mts', 'cts']) {

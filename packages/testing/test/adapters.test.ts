@@ -1,5 +1,6 @@
-/** The adapters for Keyv and for sessions, on a simulated cluster. */
+/** The adapters for Keyv, sessions and rate limits, on a simulated cluster. */
 import { promisify } from 'node:util'
+import { rateLimitStore } from 'kontiki/express-rate-limit'
 import { expressSessionStore, fastifySessionStore } from 'kontiki/express-session'
 import { KeyvKontiki } from 'kontiki/keyv'
 import { describe, expect, onTestFinished, test } from 'vitest'
@@ -190,4 +191,41 @@ test('wrong arguments are refused at once', () => {
   expect(() => expressSessionStore(ada as never, ada)).toThrow('the module express-session')
   expect(() => fastifySessionStore(ada, { ttl: 'soon' })).toThrow('ttl must be')
   expect(() => fastifySessionStore(ada, { tll: 5 } as never)).toThrow('tll')
+})
+
+describe('the store for express-rate-limit', () => {
+  function limiterOf(...given: Parameters<typeof rateLimitStore>) {
+    const limiter = rateLimitStore(...given)
+    limiter.init({ windowMs: 60_000 })
+    return limiter
+  }
+
+  test('shares a window that later requests do not extend, and refunds do not start', async () => {
+    const { cluster, ada, bob } = open()
+    const { resetTime } = await limiterOf(ada).increment('client')
+    const limiter = limiterOf(bob)
+    await cluster.run(40_000)
+    expect(await limiter.increment('client')).toEqual({ totalHits: 2, resetTime })
+    await cluster.run(25_000)
+    await limiter.decrement('client')
+    expect(await limiter.get('client')).toBeUndefined()
+    expect((await limiter.increment('client')).totalHits).toBe(1)
+  })
+
+  test('resets only the counters of its prefix', async () => {
+    const { ada } = open()
+    const limiters = [limiterOf(ada), limiterOf(ada, { prefix: 'logins/' })]
+    for (const limiter of limiters) await limiter.increment('client')
+    await limiters[0]?.resetAll()
+    const counters = await Promise.all(limiters.map((limiter) => limiter.get('client')))
+    expect(counters).toMatchObject([undefined, { totalHits: 1 }])
+  })
+
+  test('rejects a request that it cannot count, but never a refund', async () => {
+    const { ada } = open()
+    const limiter = limiterOf(ada)
+    await ada.close()
+    await expect(limiter.increment('client')).rejects.toMatchObject({ code: 'CLOSED' })
+    await expect(limiter.decrement('client')).resolves.toBeUndefined()
+  })
 })

@@ -1,0 +1,105 @@
+/**
+ * A store for express-rate-limit, with counters that all instances share.
+ *
+ * @module kontiki/express-rate-limit
+ */
+import { checkNames, OptionError } from '../base/options.ts'
+import { warnOnce } from '../settings/index.ts'
+import type { Keyspace } from '../store-api/index.ts'
+import { type AdapterStore, adapterKeys, ttlFor } from './adapter-keys.ts'
+
+/** Settings of {@link rateLimitStore}. */
+export interface RateLimitSettings {
+  /**
+   * The prefix of the counters' keys in the store. Each limiter needs its own. Default:
+   * `rate-limits/`.
+   */
+  readonly prefix?: string | undefined
+}
+
+/** The methods that express-rate-limit calls. */
+export interface RateLimitStore {
+  /** Lets the library detect two limiters that share their counters by mistake. */
+  readonly prefix: string
+  init(options: { readonly windowMs: number }): void
+  get(key: string): Promise<{ totalHits: number; resetTime: Date | undefined } | undefined>
+  increment(key: string): Promise<{ totalHits: number; resetTime: Date | undefined }>
+  decrement(key: string): Promise<void>
+  resetKey(key: string): Promise<void>
+  resetAll(): Promise<void>
+}
+
+/**
+ * Returns a store for express-rate-limit. A client's window begins with its first request.
+ *
+ * @example
+ * ```ts
+ * app.use(rateLimit({ windowMs: 60_000, limit: 50, store: rateLimitStore(store) }))
+ * ```
+ */
+export function rateLimitStore(
+  store: AdapterStore,
+  settings: RateLimitSettings = {},
+): RateLimitStore {
+  checkNames('rateLimitStore', settings, ['prefix'])
+  const { prefix = 'rate-limits/' } = settings
+  return new KontikiRateLimitStore(adapterKeys(store, prefix) as Keyspace<number>, prefix)
+}
+
+class KontikiRateLimitStore implements RateLimitStore {
+  readonly prefix: string
+  readonly #counters: Keyspace<number>
+  #windowMs = 0
+
+  constructor(counters: Keyspace<number>, prefix: string) {
+    this.#counters = counters
+    this.prefix = prefix
+  }
+
+  init({ windowMs }: { readonly windowMs: number }): void {
+    this.#windowMs = Number(windowMs)
+  }
+
+  async get(key: string): ReturnType<RateLimitStore['get']> {
+    const entry = await this.#counters.get(String(key))
+    return entry ? { totalHits: entry.value, resetTime: toDate(entry.expiresAt) } : undefined
+  }
+
+  async increment(key: string): ReturnType<RateLimitStore['increment']> {
+    // The library would only log an error of `init`.
+    if (!(this.#windowMs > 0)) throw new OptionError('windowMs', 'must be a positive number')
+    const count = await this.#counters.increment(String(key), 1, { ttl: ttlFor(this.#windowMs) })
+    // Refunds for the previous window can make a counter negative, which the library rejects.
+    return { totalHits: Math.max(count, 1), resetTime: toDate(await this.#endOf(String(key))) }
+  }
+
+  /** Never rejects, because version 7 of the library would leave the rejection unhandled. */
+  async decrement(key: string): Promise<void> {
+    try {
+      await this.#counters.increment(String(key), -1, { create: false })
+    } catch (error) {
+      const text = `a skipped request may still count towards its rate limit: ${error}`
+      warnOnce('KONTIKI_RATE_LIMIT', text, `rate limit ${this.prefix}`)
+    }
+  }
+
+  async resetKey(key: string): Promise<void> {
+    await this.#counters.delete(String(key))
+  }
+
+  async resetAll(): Promise<void> {
+    await this.#counters.delete({ prefix: '' })
+  }
+
+  /** Returns the end of a window. It is fixed, so a stale read is enough if it finds the window. */
+  async #endOf(key: string): Promise<number | undefined> {
+    const known = (await this.#counters.get(key, { consistency: 'stale' }))?.expiresAt
+    if (known !== undefined && known > Date.now()) return known
+    const entry = await this.#counters.get(key)
+    return entry ? entry.expiresAt : Date.now()
+  }
+}
+
+function toDate(timestamp: number | undefined): Date | undefined {
+  return timestamp === undefined ? undefined : new Date(timestamp)
+}

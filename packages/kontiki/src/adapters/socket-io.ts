@@ -1,0 +1,67 @@
+/**
+ * An adapter that connects the Socket.IO servers of all instances through a channel.
+ *
+ * @module kontiki/socket.io
+ */
+import { checkNames, OptionError } from '../base/options.ts'
+import { warnOnce } from '../settings/index.ts'
+import type { Store } from '../store-api/index.ts'
+import type { Envelope } from './socket-io/messages.ts'
+import { type Namespace, NamespaceAdapter } from './socket-io/namespace-adapter.ts'
+import { Relay } from './socket-io/relay.ts'
+
+/** Settings of {@link createAdapter}. */
+export interface SocketIoSettings {
+  /**
+   * The name of the channel. Applications that share a store need different names. Default:
+   * `socket.io`.
+   */
+  readonly channel?: string | undefined
+  /**
+   * Called when a message to or from other instances may have been lost. Default: one process
+   * warning for each error code.
+   */
+  readonly onError?: ((error: Error) => void) | undefined
+}
+
+/**
+ * Returns an adapter for Socket.IO, with which a broadcast reaches the clients of all instances.
+ * Close the Socket.IO server before the store.
+ *
+ * @example
+ * ```ts
+ * const io = new Server(httpServer, { adapter: createAdapter(store) })
+ * io.to('lobby').emit('news', { text: 'Hello' })
+ * ```
+ */
+export function createAdapter(
+  store: Pick<Store, 'channel'>,
+  settings: SocketIoSettings = {},
+  // biome-ignore lint/suspicious/noExplicitAny: two copies of the class Adapter are incompatible.
+): (namespace: any) => any {
+  if (typeof store?.channel !== 'function') {
+    throw new OptionError('store', 'must be the result of connectStore, or of await openStore')
+  }
+  checkNames('createAdapter', settings, ['channel', 'onError'])
+  const { channel: name = 'socket.io', onError = warnOfLoss } = settings
+  if (typeof onError !== 'function') throw new OptionError('onError', 'must be a function')
+  const channel = store.channel<Envelope>(name)
+  const relays = new WeakMap<object, Relay>()
+
+  // Socket.IO calls this function with `new`, so it cannot be an arrow function.
+  return function adapterFor(namespace: Namespace): NamespaceAdapter {
+    const { server } = namespace
+    if (server._opts?.connectionStateRecovery) {
+      const problem = "is not supported by Kontiki's adapter; remove it from the server's options"
+      throw new OptionError('connectionStateRecovery', problem)
+    }
+    const relay = relays.get(server) ?? new Relay(channel, onError)
+    relays.set(server, relay)
+    return new NamespaceAdapter(namespace, relay)
+  }
+}
+
+function warnOfLoss(error: Error & { code?: string }): void {
+  const text = `Socket.IO may have lost a message between instances: ${error.message}`
+  warnOnce('KONTIKI_SOCKET_IO', text, `Socket.IO ${error.code}`)
+}

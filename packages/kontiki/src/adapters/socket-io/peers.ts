@@ -1,0 +1,122 @@
+/** The other Socket.IO servers, and the requests that wait for a response from each of them. */
+import { randomUUID } from 'node:crypto'
+import type { MessageData } from './messages.ts'
+
+/**
+ * A peer is down if the channel has delivered this many of our own heartbeats since its last
+ * message. With a clock instead, an outage or a pause of this process would remove all peers.
+ */
+const missedHeartbeatsMax = 4
+
+/** Running peers have answered our first heartbeat by the time that the second one arrives. */
+const discoveryHeartbeats = 2
+
+/** The end of a request. With an error, the responses are incomplete. */
+export interface Outcome {
+  readonly error: Error | null
+  readonly responses: readonly MessageData[]
+}
+
+interface Request {
+  readonly send: (requestId: string) => Promise<unknown>
+  readonly end: (error: Error | null) => void
+  readonly responses: MessageData[]
+  /** The peers that have not answered yet; null until the request is sent. */
+  missing: Set<string> | null
+}
+
+export class Peers {
+  /** For each peer, the value of `#heartbeats` at its last message. */
+  readonly #lastSeen = new Map<string, number>()
+  readonly #requests = new Map<string, Request>()
+  readonly #outcomes = new Set<Promise<Outcome>>()
+  #heartbeats = 0
+  #isDiscovered = false
+
+  get count(): number {
+    return this.#lastSeen.size
+  }
+
+  add(peer: string): void {
+    this.#lastSeen.set(peer, this.#heartbeats)
+  }
+
+  /** Does not add the peer, because a closed server can still broadcast. */
+  refresh(peer: string): void {
+    if (this.#lastSeen.has(peer)) this.add(peer)
+  }
+
+  remove(peer: string): void {
+    this.#lastSeen.delete(peer)
+    for (const request of this.#requests.values()) stopWaitingFor(peer, request)
+  }
+
+  countOwnHeartbeat(): void {
+    this.#heartbeats += 1
+    for (const [peer, lastSeen] of this.#lastSeen) {
+      if (this.#heartbeats - lastSeen >= missedHeartbeatsMax) this.remove(peer)
+    }
+    if (this.#heartbeats === discoveryHeartbeats) this.#endDiscovery()
+  }
+
+  /** Sends a request as soon as the peers are known, and collects their responses. */
+  ask(send: Request['send'], timeoutMs: number): Promise<Outcome> {
+    const outcome = new Promise<Outcome>((resolve) => {
+      const id = randomUUID()
+      const end = (error: Error | null): void => {
+        this.#requests.delete(id)
+        clearTimeout(timer)
+        resolve({ error, responses: request.responses })
+      }
+      const request: Request = { send, end, responses: [], missing: null }
+      const timer = setTimeout(() => end(timeoutOf(request)), timeoutMs)
+      this.#requests.set(id, request)
+      if (this.#isDiscovered) this.#send(id, request)
+    })
+    this.#outcomes.add(outcome)
+    return outcome.finally(() => this.#outcomes.delete(outcome))
+  }
+
+  receiveResponse(peer: string, response: MessageData): void {
+    const request = this.#requests.get(response.requestId ?? '')
+    if (!request?.missing?.has(peer)) return
+    if (response.problem !== undefined) {
+      request.end(new Error(`another instance could not send its response: ${response.problem}`))
+      return
+    }
+    request.responses.push(response)
+    if (!response.hasMore) stopWaitingFor(peer, request)
+  }
+
+  /** Resolves when the requests that are open now have ended. */
+  async settled(): Promise<void> {
+    await Promise.all(this.#outcomes)
+  }
+
+  /** Forgets all peers. Open and later requests end with the responses that they have. */
+  close(): void {
+    for (const peer of this.#lastSeen.keys()) this.remove(peer)
+    if (!this.#isDiscovered) this.#endDiscovery()
+  }
+
+  #endDiscovery(): void {
+    this.#isDiscovered = true
+    for (const [id, request] of this.#requests) this.#send(id, request)
+  }
+
+  #send(id: string, request: Request): void {
+    request.missing = new Set(this.#lastSeen.keys())
+    if (request.missing.size === 0) request.end(null)
+    else request.send(id).catch(request.end)
+  }
+}
+
+function stopWaitingFor(peer: string, request: Request): void {
+  if (request.missing?.delete(peer) && request.missing.size === 0) request.end(null)
+}
+
+/** Programs recognise a timeout of Socket.IO's own adapters by the start of this message. */
+function timeoutOf({ missing }: Request): Error {
+  const reason = missing ? `missing ${missing.size} responses` : 'the channel is not available'
+  return new Error(`timeout reached: ${reason}`)
+}

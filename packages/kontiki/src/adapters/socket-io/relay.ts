@@ -1,0 +1,203 @@
+/**
+ * Connects one Socket.IO server to the channel. All namespaces share its subscription and its
+ * heartbeat. The heartbeats of socket.io-adapter would write to disk for each namespace, and a new
+ * dynamic namespace would not know its peers yet.
+ */
+import { randomBytes } from 'node:crypto'
+import { setTimeout as delay } from 'node:timers/promises'
+import type { Channel } from '../../store-api/index.ts'
+import { MessageType } from './library.ts'
+import { decode, type Envelope, encode, isEnvelope, type Message } from './messages.ts'
+import { type Outcome, Peers } from './peers.ts'
+
+const heartbeatMs = 1000
+
+/** The time in which running servers can answer the first heartbeat of a new one. */
+const discoveryMs = 100
+
+const resubscribeMs = 1000
+
+/** The longest time for which closing waits for the last messages and responses. */
+const closeTimeoutMs = 2000
+
+/** Identifies our own heartbeats, so that our other messages need not be decoded. */
+const heartbeats = [MessageType.INITIAL_HEARTBEAT, MessageType.HEARTBEAT].map((type) => {
+  return JSON.stringify({ type })
+})
+
+/** The responses of a server without the namespace, by the type of the request. */
+const emptyResponses = new Map<number, Message>([
+  [MessageType.BROADCAST, { type: MessageType.BROADCAST_CLIENT_COUNT, data: { clientCount: 0 } }],
+  [MessageType.FETCH_SOCKETS, { type: MessageType.FETCH_SOCKETS_RESPONSE, data: { sockets: [] } }],
+  [
+    MessageType.SERVER_SIDE_EMIT,
+    { type: MessageType.SERVER_SIDE_EMIT_RESPONSE, data: { isAbsent: true } },
+  ],
+])
+
+/** The adapter of a namespace. */
+export interface Receiver {
+  receive(from: string, message: Message): void
+}
+
+export class Relay {
+  readonly #id = randomBytes(9).toString('base64url')
+  readonly #peers = new Peers()
+  readonly #namespaces = new Map<string | undefined, Receiver>()
+  readonly #stop = new AbortController()
+  readonly #channel: Channel<Envelope>
+  readonly #report: (error: unknown) => void
+  #isLeaving = false
+
+  constructor(channel: Channel<Envelope>, onError: (error: Error) => void) {
+    this.#channel = channel
+    this.#report = (error) => queueMicrotask(() => onError(error as Error))
+    void this.#listen()
+    void this.#sendHeartbeats()
+  }
+
+  get peerCount(): number {
+    return this.#peers.count
+  }
+
+  attach(namespace: string, receiver: Receiver): void {
+    this.#namespaces.set(namespace, receiver)
+  }
+
+  /** Removes a namespace. After the last one, the server leaves the channel. */
+  async detach(namespace: string, receiver: Receiver): Promise<void> {
+    if (this.#namespaces.get(namespace) !== receiver) return
+    this.#namespaces.delete(namespace)
+    if (this.#namespaces.size > 0) return
+    this.#isLeaving = true
+    // The channel keeps the order, so this also waits for all earlier broadcasts.
+    const left = this.#publish(null, { type: MessageType.ADAPTER_CLOSE })
+    const finished = Promise.allSettled([left, this.#peers.settled()])
+    await Promise.race([finished, this.#pause(closeTimeoutMs)])
+    this.#close()
+  }
+
+  /** Sends a message to all peers. Throws only if the message cannot be encoded. */
+  send(message: Message): void {
+    this.#publish(null, message).catch(this.#report)
+  }
+
+  /** Sends a request to all peers, and collects their responses. */
+  ask(message: Message, timeoutMs: number): Promise<Outcome> {
+    return this.#peers.ask(async (requestId) => {
+      await this.#publish(null, { ...message, data: { ...message.data, requestId } })
+    }, timeoutMs)
+  }
+
+  /** Sends a response, after its earlier parts. If that fails, the peer receives the reason. */
+  async respond(to: string, last: Message, earlier: readonly Message[] = []): Promise<void> {
+    try {
+      for (const part of [...earlier, last]) await this.#publish(to, part)
+    } catch (error) {
+      this.#report(error)
+      const data = { requestId: last.data?.requestId, problem: String(error) }
+      await this.#publish(to, { type: last.type, data }).catch(() => {})
+    }
+  }
+
+  #publish(to: string | null, message: Message): Promise<unknown> {
+    return this.#channel.publish(encode(this.#id, to, message))
+  }
+
+  /** Resolves with whether it was sent. A failure loses nothing, because another one follows. */
+  async #sendHeartbeat(type: number, to: string | null = null): Promise<boolean> {
+    if (this.#isLeaving) return false
+    try {
+      await this.#publish(to, { type })
+      return true
+    } catch {
+      return false
+    }
+  }
+
+  async #sendHeartbeats(): Promise<void> {
+    while (!this.#isLeaving && !(await this.#sendHeartbeat(MessageType.INITIAL_HEARTBEAT))) {
+      await this.#pause(heartbeatMs)
+    }
+    await this.#pause(discoveryMs)
+    while (!this.#isLeaving) {
+      await this.#sendHeartbeat(MessageType.HEARTBEAT)
+      await this.#pause(heartbeatMs)
+    }
+  }
+
+  async #listen(): Promise<void> {
+    const { signal } = this.#stop
+    let after: string | undefined
+    while (!signal.aborted) {
+      try {
+        for await (const { id, message } of this.#channel.subscribe({ after, signal })) {
+          after = id
+          if (isEnvelope(message)) this.#receive(message)
+        }
+      } catch (error) {
+        const { code } = error as { code?: string }
+        if (signal.aborted || code === 'CLOSED') break
+        this.#report(error)
+        if (code === 'compacted') {
+          after = undefined
+          continue
+        }
+      }
+      await this.#pause(resubscribeMs)
+    }
+    this.#close()
+  }
+
+  #receive(envelope: Envelope): void {
+    const [from, to, json] = envelope
+    if (from === this.#id) {
+      if (to === null && heartbeats.includes(json)) this.#peers.countOwnHeartbeat()
+      return
+    }
+    this.#peers.refresh(from)
+    if (to === null || to === this.#id) this.#dispatch(from, decode(envelope))
+  }
+
+  #dispatch(from: string, message: Message): void {
+    switch (message.type) {
+      case MessageType.INITIAL_HEARTBEAT:
+        this.#peers.add(from)
+        void this.#sendHeartbeat(MessageType.HEARTBEAT, from)
+        break
+      case MessageType.HEARTBEAT:
+        this.#peers.add(from)
+        break
+      case MessageType.ADAPTER_CLOSE:
+        this.#peers.remove(from)
+        break
+      case MessageType.FETCH_SOCKETS_RESPONSE:
+      case MessageType.SERVER_SIDE_EMIT_RESPONSE:
+        this.#peers.receiveResponse(from, message.data ?? {})
+        break
+      default: {
+        const receiver = this.#namespaces.get(message.nsp)
+        if (receiver === undefined) this.#respondWithoutNamespace(from, message)
+        else receiver.receive(from, message)
+      }
+    }
+  }
+
+  /** A dynamic namespace exists only on some servers, but a request waits for all of them. */
+  #respondWithoutNamespace(to: string, { type, nsp, data }: Message): void {
+    const empty = emptyResponses.get(type)
+    if (empty === undefined || data?.requestId === undefined) return
+    void this.respond(to, { ...empty, nsp, data: { ...empty.data, requestId: data.requestId } })
+  }
+
+  /** Ends early when the relay closes, and does not keep the process running. */
+  async #pause(ms: number): Promise<void> {
+    await delay(ms, undefined, { signal: this.#stop.signal, ref: false }).catch(() => {})
+  }
+
+  #close(): void {
+    this.#isLeaving = true
+    this.#stop.abort()
+    this.#peers.close()
+  }
+}
