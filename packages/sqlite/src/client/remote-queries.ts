@@ -6,6 +6,7 @@
  * So empty queries accompany a slow one. A server that is dead, frozen or lagging answers neither.
  */
 import type { KontikiError, QuerySettings } from 'kontiki'
+import { withoutRequestSpans } from 'kontiki/internal/library'
 import { withQueryId } from '../engine/commands.ts'
 import { repeat } from '../engine/runtime.ts'
 import { decodeResponse, type PackedTable } from '../engine/values.ts'
@@ -58,6 +59,7 @@ export class RemoteQueries {
     if (now < (this.#pingedAt.get(settings.consistency) ?? -Infinity) + pingEveryMs / 2) return
     this.#pingedAt.set(settings.consistency, now)
     const timeoutMs = Math.min(settings.timeoutMs ?? this.#route.timeoutMs, pingTimeoutMs)
-    latestIndex(this.#route, { ...settings, timeoutMs }).catch(() => {})
+    const ping = () => latestIndex(this.#route, { ...settings, timeoutMs })
+    withoutRequestSpans(ping).catch(() => {})
   }
 }

@@ -19,7 +19,9 @@ import {
   type Table,
   unpacked,
 } from '../engine/values.ts'
+import { withCallerStack } from './caller-stack.ts'
 import { withBareNames } from './parameter-names.ts'
+import type { StatementReporter } from './telemetry.ts'
 
 /** A statement of a batch. */
 export interface BatchStatement {
@@ -37,6 +39,7 @@ export let clockOf: (db: Statements) => CallClock
 /** The calls that run SQL, on a database or in one of its transactions. */
 export abstract class Statements {
   readonly #clock: CallClock
+  readonly #reporter: StatementReporter | undefined
 
   static {
     // Fall back to the real clock, since a program can pass a wrapper of its database.
@@ -45,8 +48,9 @@ export abstract class Statements {
   }
 
   /** @internal */
-  constructor(clock: CallClock) {
+  constructor(clock: CallClock, reporter?: StatementReporter) {
     this.#clock = clock
+    this.#reporter = reporter
   }
 
   /** Runs one statement. Resolves with the number of changed rows, and those of `RETURNING`. */
@@ -55,16 +59,20 @@ export abstract class Statements {
     params?: Params,
     settings?: QuerySettings,
   ): Promise<RunResult<Shape>> {
-    return this.present(
-      await this.execute(sql, withBareNames(sql, params), settings, false),
-      resultOf<Shape>,
-    )
+    try {
+      return this.present(await this.#statement(sql, params, settings, false), resultOf<Shape>)
+    } catch (error) {
+      throw withCallerStack(error)
+    }
   }
 
   /** Returns all rows of a statement. */
   async all<Shape = Row>(sql: string, params?: Params, settings?: QuerySettings): Promise<Shape[]> {
-    return resultOf<Shape>(await this.execute(sql, withBareNames(sql, params), settings, false))
-      .rows
+    try {
+      return resultOf<Shape>(await this.#statement(sql, params, settings, false)).rows
+    } catch (error) {
+      throw withCallerStack(error)
+    }
   }
 
   /** Returns the first row of a statement; undefined if it has none. */
@@ -73,17 +81,22 @@ export abstract class Statements {
     params?: Params,
     settings?: QuerySettings,
   ): Promise<Shape | undefined> {
-    const table = this.execute(sql, withBareNames(sql, params), settings, true)
-    const [columns, [row]] = table instanceof Promise ? await table : table
-    return row && (objectOf(columns, row) as Shape)
+    try {
+      const table = this.#statement(sql, params, settings, true)
+      const [columns, [row]] = table instanceof Promise ? await table : table
+      return row && (objectOf(columns, row) as Shape)
+    } catch (error) {
+      throw withCallerStack(error)
+    }
   }
 
   /** Like `run`, with each row as an array. So columns can have equal names. */
   async table(sql: string, params?: Params, settings?: QuerySettings): Promise<Table> {
-    return this.present(
-      await this.execute(sql, withBareNames(sql, params), settings, false),
-      unpacked,
-    )
+    try {
+      return this.present(await this.#statement(sql, params, settings, false), unpacked)
+    } catch (error) {
+      throw withCallerStack(error)
+    }
   }
 
   /** Runs several statements, of which all take effect or none. */
@@ -126,7 +139,17 @@ export abstract class Statements {
     settings: OperationSettings,
   ): Promise<PackedTable[]>
 
-  #batch(
+  #statement(
+    sql: string,
+    params: Params | undefined,
+    settings: QuerySettings | undefined,
+    isFirstOnly: boolean,
+  ): PackedTable | Promise<PackedTable> {
+    const execute = () => this.execute(sql, withBareNames(sql, params), settings, isFirstOnly)
+    return this.#reporter?.statements([sql], execute) ?? execute()
+  }
+
+  async #batch(
     statements: readonly BatchStatement[],
     given: OperationSettings = {},
   ): Promise<PackedTable[]> {
@@ -139,7 +162,14 @@ export abstract class Statements {
       if (typeof sql !== 'string' || !isCount || isMisspelt) throw badBatchError()
       return [sql, withBareNames(sql, params), expectRows]
     })
-    return this.executeBatch(steps, knownOptions('batch', given, operationOptions))
+    const execute = () => this.executeBatch(steps, knownOptions('batch', given, operationOptions))
+    try {
+      if (this.#reporter === undefined) return await execute()
+      const texts = steps.map(([sql]) => sql)
+      return await this.#reporter.statements(texts, execute)
+    } catch (error) {
+      throw withCallerStack(error)
+    }
   }
 }
 

@@ -32,6 +32,7 @@ import { nameLengthMax, type Place, type TrialRequest } from '../engine/requests
 import { isRead, isTemporaryDefinition } from '../engine/sql-text.ts'
 import { conflict, parseSavepoint } from '../engine/transaction-commands.ts'
 import { decode, decodeResponse, encode, type PackedTable, type Params } from '../engine/values.ts'
+import { withCallerStack } from './caller-stack.ts'
 import {
   cascadingTablesQuery,
   countMissedCascades,
@@ -60,6 +61,7 @@ import {
   readSchema,
 } from './schema-check.ts'
 import { noParams, Statements } from './statements.ts'
+import { type StatementReporter, TransactionSpan } from './telemetry.ts'
 import type { WriteLock, WriteLockSettings } from './write-lock.ts'
 
 /** The settings of `Database.transaction` and `Database.begin`. */
@@ -113,6 +115,9 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
   readonly #lock: WriteLock
   readonly #outerWrites: OuterWrites
   readonly #settings: OperationSettings
+  readonly #reporter: StatementReporter | undefined
+  /** The span of `db.begin`. Null in `db.transaction`, whose span covers all of its attempts. */
+  readonly #span: TransactionSpan | null
   readonly #statements: RecordedStatement[] = []
   /** Maps the result of each write to its statement, to notice when a counter is read. */
   readonly #statementsByResult = new WeakMap<PackedTable, RecordedStatement>()
@@ -150,8 +155,11 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
     lock: WriteLock,
     outerWrites: OuterWrites,
     settings: OperationSettings,
+    reporter?: StatementReporter,
   ) {
-    super(route.runtime)
+    super(route.runtime, reporter)
+    this.#reporter = reporter
+    this.#span = reporter instanceof TransactionSpan ? reporter : null
     this.#route = route
     this.#lock = lock
     this.#outerWrites = outerWrites
@@ -173,32 +181,48 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
   /** Runs a statement and ignores its result, which therefore cannot cause a conflict. */
   async exec(sql: string, params: Params = noParams, given: OperationSettings = {}): Promise<void> {
     const settings = knownOptions('exec', given, operationOptions)
-    const call = copyCall(sql, withBareNames(sql, params), 'none')
-    await this.#enqueue(() => this.#run(call, settings))
+    const execute = (): Promise<PackedTable> => {
+      const call = copyCall(sql, withBareNames(sql, params), 'none')
+      return this.#enqueue(() => this.#run(call, settings))
+    }
+    try {
+      await (this.#reporter?.statements([sql], execute) ?? execute())
+    } catch (error) {
+      throw withCallerStack(error)
+    }
   }
 
   /** Applies all statements at once. Resolves when they are on the disks of a majority. */
   commit(): Promise<void> {
     this.#isCommitting = true
-    return this.#enqueue(async () => {
-      try {
-        // A read-only transaction needs no commit: its last statement rechecked all results.
-        if (!this.#hasWritten) return
-        if (this.#statements.some(({ call: [sql] }) => needsSchemaCheck(sql)))
-          await this.#checkSchema()
-        await this.#outerWrites.once(Buffer.from(this.#lock.ticket), () => this.#commit())
-      } catch (error) {
-        this.#finish(error as Error)
-        throw error
-      } finally {
-        this.#finish('ended')
-      }
+    const committed: Promise<void> = this.#enqueue(() => this.#commitAndFinish()).catch((error) => {
+      const own = withCallerStack(error)
+      // A program need not await the commit. If this handler came first, it would hide the caller.
+      committed.catch(() => {})
+      throw own
     })
+    return committed
+  }
+
+  async #commitAndFinish(): Promise<void> {
+    try {
+      // A read-only transaction needs no commit: its last statement rechecked all results.
+      if (!this.#hasWritten) return
+      if (this.#statements.some(({ call: [sql] }) => needsSchemaCheck(sql)))
+        await this.#checkSchema()
+      const commit = () => this.#span?.within(() => this.#commit()) ?? this.#commit()
+      await this.#outerWrites.once(Buffer.from(this.#lock.ticket), commit)
+    } catch (error) {
+      this.#finish(error as Error)
+      throw error
+    } finally {
+      this.#finish('commit')
+    }
   }
 
   /** Discards all statements. After the end of the transaction, it does nothing. */
   async rollback(): Promise<void> {
-    await this.#enqueue(async () => this.#finish('ended')).catch(() => {})
+    await this.#enqueue(async () => this.#finish('rollback')).catch(() => {})
   }
 
   /** Calls `rollback`, for `await using`. */
@@ -447,11 +471,12 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
       throw this.#endReason === 'ended' ? transactionEndedError() : this.#endReason
   }
 
-  #finish(end: Error | 'ended'): void {
+  #finish(end: Error | 'commit' | 'rollback'): void {
     if (this.#endReason !== null) return
-    this.#endReason = end
+    this.#endReason = typeof end === 'string' ? 'ended' : end
     this.#stopListening()
     this.#lock.leave()
+    this.#span?.end(end)
   }
 }
 
