@@ -1,0 +1,153 @@
+/** Which secrets cause a warning, and how the setting is split into secrets. */
+import { createHash } from 'node:crypto'
+import { expect, test } from 'vitest'
+import { secretsIn } from '../../src/transport/secret.ts'
+import { weaknessOf } from '../../src/transport/weak-secret.ts'
+
+/** The seeds for each generator. `SEEDS=1000000` measures the rate of false warnings. */
+const seedCount = Number(process.env.SEEDS ?? 2000)
+
+function bytesOf(seed: number, length: number): Buffer {
+  return createHash('shake256', { outputLength: length }).update(String(seed)).digest()
+}
+
+function draw(seed: number, choices: ArrayLike<string>, count: number): string[] {
+  const bytes = bytesOf(seed, 2 * count)
+  return Array.from({ length: count }, (_, at) => {
+    return choices[bytes.readUInt16LE(2 * at) % choices.length] as string
+  })
+}
+
+function passwordsOf(alphabet: string): (seed: number) => string {
+  return (seed) => draw(seed, alphabet, 32 + (seed % 33)).join('')
+}
+
+const digits = '0123456789'
+const small = 'abcdefghijklmnopqrstuvwxyz'
+const capitals = small.toUpperCase()
+const alphanumeric = small + capitals + digits
+const words =
+  `anchor bramble cactus dolphin ember fiddle glacier harbor iodine jigsaw kettle lantern
+  marble nutmeg orchid pebble quiver ribbon saddle timber unicorn velvet walnut zipper`.split(/\s+/)
+
+const generators: Record<string, (seed: number) => string> = {
+  hex: (seed) => bytesOf(seed, 16 + (seed % 49)).toString('hex'),
+  'hex in capitals': passwordsOf(`${digits}ABCDEF`),
+  'hex with a label': (seed) => `kontiki-production-${bytesOf(seed, 32).toString('hex')}`,
+  base32: (seed) => `${draw(seed, `${capitals}234567`, 52).join('')}====`,
+  base64: (seed) => bytesOf(seed, 24 + (seed % 41)).toString('base64'),
+  'base64 that begins with a slash': (seed) => `/${bytesOf(seed, 32).toString('base64').slice(1)}`,
+  base64url: (seed) => bytesOf(seed, 24 + (seed % 41)).toString('base64url'),
+  UUID: (seed) =>
+    bytesOf(seed, 15)
+      .toString('hex')
+      .replace(/(.{8})(.{4})(.{3})(.{3})/, '$1-$2-4$3-a$4-'),
+  digits: passwordsOf(digits),
+  'small letters': passwordsOf(small),
+  'letters and digits': passwordsOf(alphanumeric),
+  'a few symbols': passwordsOf(`${alphanumeric}!@#$%^&*`),
+  'symbols without capitals': passwordsOf(`${small}${digits}!@#$%^&*(-_=+)`),
+  'all symbols': passwordsOf(`${alphanumeric}!"#$%&'()*+-./:;<=>?@[\\]^_\`{|}~`),
+  passphrase: (seed) => draw(seed, words, 8).join('- ._'[seed % 4]),
+}
+
+test('the secrets of the usual generators cause no warning', () => {
+  const warnings: string[] = []
+  for (const [name, generate] of Object.entries(generators)) {
+    for (let seed = 0; seed < seedCount; seed++) {
+      const secret = generate(seed)
+      const weakness = weaknessOf(secret)
+      if (weakness !== null) warnings.push(`${name}, seed ${seed}: ${secret} is ${weakness}`)
+    }
+  }
+  expect(warnings).toEqual([])
+})
+
+const hex = bytesOf(0, 32).toString('hex')
+
+const mistakes: Record<string, string[]> = {
+  'a comment': [
+    '# created with: openssl rand -hex 32',
+    '#Schlüssel für den Laden vom 3. März',
+    '// rotated on 2026-03-01 by the on-call team',
+    '; managed by Ansible - do not edit',
+    `#${hex}`,
+  ],
+  'a path': [
+    '/var/run/secrets/kontiki/cluster-secret',
+    '"/run/credentials/shop.service/raft"',
+    '/Users/Ada/Projects/Shop/Credentials',
+    '../../Config/Credentials/Staging.txt',
+    '~/.config/shop/credentials/staging',
+    'projects/123456789/secrets/shop/versions/1',
+    'C:\\ProgramData\\Shop\\credentials.txt',
+    `/nix/store/${hex}-shop`,
+  ],
+  'a reference that was not resolved': [
+    'op://Infrastructure/Shop/credential',
+    'arn:aws:secretsmanager:eu-north-1:123456789012:secret:shop-a1B2c3',
+  ],
+  'a variable or command that was not expanded': [
+    '$(cat /run/secrets/kontiki_secret)',
+    '`head -c 32 /dev/urandom | base64`',
+    `\${KONTIKI_SECRET:?make one with openssl rand -hex 32}`,
+    `\${SHOP_STAGING_SHARED_CREDENTIAL}`,
+    '$SHOP_STAGING_SHARED_RAFT_CREDENTIAL',
+    '%SHOP_STAGING_SHARED_CREDENTIAL%',
+    '{{ .Values.shop.credential | quote }}',
+  ],
+  'a line of a configuration file': [
+    'DISCOVER=dns://app.internal:7101',
+    'export NODE_OPTIONS=--enable-source-maps',
+    'discover: dns://app.internal:7101',
+    `KONTIKI_SECRET=${hex}`,
+  ],
+  'a placeholder': [
+    '...                 # from openssl rand -hex 32; only programs with it can connect',
+    'this secret is only for development',
+    'please-change-me-before-going-live',
+    'YOUR_32_CHARACTER_SECRET_GOES_HERE',
+    'MySuperSecretPasswordForTheShop2026',
+  ],
+  'a simple pattern': [
+    'x'.repeat(32),
+    '0123456789abcdef'.repeat(4),
+    'abcdefghijklmnopqrstuvwxyz123456',
+    '00000000-0000-0000-0000-000000000000',
+  ],
+}
+
+test('comments, paths, unexpanded variables and placeholders are recognized', () => {
+  for (const [kind, texts] of Object.entries(mistakes)) {
+    for (const text of texts) expect.soft(weaknessOf(text), text).toBe(kind)
+  }
+})
+
+test('wrapped base64 is one secret, also during a change', () => {
+  const secret = bytesOf(1, 64).toString('base64')
+  for (const width of [64, 76]) {
+    for (const end of ['\n', '\r\n']) {
+      const wrapped = secret.slice(0, width) + end + secret.slice(width) + end
+      expect(secretsIn(wrapped)).toEqual([secret])
+      expect(secretsIn(wrapped + hex)).toEqual([secret, hex])
+      expect(secretsIn(`${hex},${wrapped}`)).toEqual([hex, secret])
+      expect(secretsIn(hex + end + wrapped)).toEqual([hex, secret])
+    }
+  }
+})
+
+test('two lines that are long enough stay two secrets, even if one is a comment', () => {
+  const first = bytesOf(1, 48).toString('base64')
+  for (const second of [
+    bytesOf(2, 24).toString('base64'),
+    '# created with: openssl rand -hex 32',
+  ]) {
+    expect(secretsIn(`${first}\n${second}\n`)).toEqual([first, second])
+  }
+})
+
+test('a short line is refused with the reason', () => {
+  for (const text of [`# shop\n${hex}`, `${hex}\nshop`]) {
+    expect(() => secretsIn(text)).toThrow('counts as a secret, even a comment')
+  }
+})
