@@ -355,6 +355,17 @@ test('a certificate that expires soon is marked, and named with its remedy', asy
   expect(cell).toMatch(new RegExp(`^until ${end.getDate()} \\w+ ${end.getFullYear()}$`))
 })
 
+test('no request has the full token in its URL, where a proxy would log it', async () => {
+  const page = await open()
+  const urls: string[] = []
+  page.on('request', (request) => urls.push(request.url()))
+  await waitFor('a request of the console', () => urls.some((url) => url.includes('/console/')))
+  await page.click('text=Animation')
+  const stream = await waitFor('the stream', () => urls.find((url) => url.includes('/events')))
+  expect(stream).toBe(cluster.loggedUrl.replace('#cluster', 'events?token'))
+  expect(urls.join()).not.toContain(cluster.url.split('=')[1])
+})
+
 test('an address without the token shows nothing', async () => {
   const page = await open(cluster.url.replace(/#.*/, ''), 'No access')
   expect(await page.textContent('main')).not.toContain('Members')
