@@ -63,6 +63,8 @@ export class Outbox {
   #pendingCount = 0
   #pendingBytes = 0
   #sending: Promise<void> | null = null
+  /** The timeout of the last read, which names the servers' problems. Null after an answer. */
+  #outage: KontikiError | null = null
 
   constructor(connection: StoreConnection) {
     this.#connection = connection
@@ -106,9 +108,11 @@ export class Outbox {
     while (this.#waiting.size > 0) {
       try {
         await this.#space.refresh(this.#estimateRoundBytes())
+        this.#outage = null
         await Promise.all(this.#takeRound().map((write) => this.#send(write)))
       } catch (error) {
-        this.#rejectWaiting(error)
+        if (error instanceof KontikiError && error.code === 'TIMEOUT') this.#outage = error
+        else this.#rejectWaiting(error)
       }
     }
     this.#sending = null
@@ -181,7 +185,8 @@ export class Outbox {
     const isSent = message.state === 'sent'
     const text = `${problem} (the message ${isSent ? 'may still arrive' : 'was not sent'})`
     const outcome = isSent ? 'unknown' : 'notApplied'
-    this.#reject(message, new KontikiError(code, outcome, text, signal?.reason))
+    const cause = code === 'ABORTED' ? signal?.reason : (this.#outage ?? undefined)
+    this.#reject(message, new KontikiError(code, outcome, text, cause))
   }
 
   async #flush(): Promise<void> {
