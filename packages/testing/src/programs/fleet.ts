@@ -243,6 +243,11 @@ function unmetExpectation(stage: Stage, fleet: Fleet, sinceMs: number): [Broken,
   if (keys.leftoverKey !== undefined)
     return ['leases last', `${keys.leftoverKey} has never expired`]
   if (jobs.leftoverKey !== undefined) return ['no job is lost', `${jobs.leftoverKey} is stuck`]
+  for (const program of fleet.running) {
+    const missing = fleet.checks.messages.missingFor(program)
+    if (missing === undefined) continue
+    return ['watches are complete', `${program.name} has never received message ${missing.number}`]
+  }
   const state = stateText(history.existing(dataPrefix))
   const leader = history.existing(`${electionName}/`)[0]?.createRevision ?? 0
   for (const { name, watch, observedState, observedLeader } of fleet.running) {

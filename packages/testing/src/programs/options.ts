@@ -17,7 +17,7 @@ const activityNames = [
   'private',
 ] as const
 
-export type ActivityName = (typeof activityNames)[number] | 'machine' | 'bank' | 'queue'
+export type ActivityName = (typeof activityNames)[number] | 'machine' | 'bank' | 'queue' | 'channel'
 
 export interface ProgramOptions extends HostOptions {
   readonly client: ClientOptions
@@ -58,7 +58,7 @@ export function drawOptions(random: Random, overrides: Overrides, hasSql: boolea
   if (!isPlain && random.chance(0.6) && hasSql) activities.push('bank')
   // Periodic tasks depend on their process's clock, so runs with tasks keep all clocks correct.
   const hasTasks = activities.includes('every') || activities.includes('private')
-  return maybeAddQueue(random, {
+  const options = maybeAddQueue(random, {
     ...hosts,
     ...drawSettings(random, pace),
     ...drawFaults(random, hosts, pace),
@@ -83,6 +83,8 @@ export function drawOptions(random: Random, overrides: Overrides, hasSql: boolea
     disaster: isPlain ? random.pick(['restore', 'recover', null]) : null,
     smallQuotaBytes: null,
   })
+  if (random.chance(0.75)) return options
+  return { ...options, activities: [...options.activities, 'channel'] }
 }
 
 /** Replaces an activity with the job queue in some runs. The queue needs correct clocks. */

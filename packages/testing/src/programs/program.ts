@@ -17,6 +17,7 @@ import { Intervals, intervalSeconds, taskName } from './intervals.ts'
 import { Jobs } from './jobs.ts'
 import { Keys } from './keys.ts'
 import { type AdditionalMachines, additionalMachinesOf } from './members.ts'
+import { channelName, type Message, Messages } from './messages.ts'
 import type { ActivityName } from './options.ts'
 import { isOwnFailure, tolerate } from './outages.ts'
 import { concurrentTransactions, usePrivateKeys } from './private-keys.ts'
@@ -36,6 +37,7 @@ export class Checks {
   readonly keys: Keys
   readonly jobs: Jobs
   readonly bank: Bank
+  readonly messages: Messages
   /** Each state that the watched keys have had. */
   readonly states: Set<string> = new Set([stateText([])])
   /** The programs that have started, and the earliest time of their next round of reads. */
@@ -49,7 +51,9 @@ export class Checks {
     this.bank = new Bank(stage)
     this.keys = new Keys(stage)
     this.jobs = new Jobs(stage)
+    this.messages = new Messages(stage)
     history.onKeysChanged = () => {
+      this.messages.checkWrites()
       this.states.add(stateText(history.existing(dataPrefix)))
       if (stage.options.activities.includes('queue')) this.jobs.check()
     }
@@ -114,9 +118,10 @@ export class Program {
   start(chance: number): void {
     const { random, options } = this.#stage
     const activities = options.activities.filter(() => random.chance(chance))
-    const { programs, keys, jobs } = this.#checks
+    const { programs, keys, jobs, messages } = this.#checks
     const { machines } = this.#store
     programs.add(this)
+    const sender = programs.size
     const queue = new QueueUser(this.#stage, jobs, this.#store, this)
     const tasks: Record<ActivityName, readonly (() => Promise<void>)[]> = {
       lock: [() => this.#useLock()],
@@ -136,6 +141,10 @@ export class Program {
       ],
       private: [() => usePrivateKeys(this.#stage, this.#store)],
       queue: [() => queue.call(), () => queue.work()],
+      channel: [
+        () => this.#publish(sender),
+        () => messages.subscribe(this.#store.channel(channelName), this),
+      ],
       machine: [async () => keys.checkUnique('add', await machines.ledger.commands.add())],
       bank: [() => this.#useBank()],
     }
@@ -312,6 +321,16 @@ export class Program {
     ])
     const count = history.acknowledge((await write()).revision)
     this.#acknowledgedChanges = Math.max(this.#acknowledgedChanges, count)
+  }
+
+  /** Publishes a burst. It awaits no call, so later messages meet writes that are in flight. */
+  async #publish(sender: number): Promise<void> {
+    const stage = this.#stage
+    const channel = this.#store.channel<Message>(channelName)
+    for (let left = stage.random.pick([1, 3, 12]); left > 0 && !stage.isSettling; left--) {
+      stage.spawn(this.tolerate(this.#checks.messages.publish(channel, sender)))
+      if (stage.random.chance(0.3)) await this.work(stage.drawMs(0, 10))
+    }
   }
 
   async #watch(): Promise<void> {
