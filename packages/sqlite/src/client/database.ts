@@ -38,12 +38,14 @@ import {
   type PackedTable,
   type Params,
 } from '../engine/values.ts'
+import { withCallerStack } from './caller-stack.ts'
 import type { WriteCommand } from './estimator.ts'
 import { OuterWrites, type WriteResults } from './outer-writes.ts'
 import { RemoteQueries } from './remote-queries.ts'
 import { activateRevision3, catchUp, type Route, startDeadline } from './route.ts'
 import { checkMigrations, checkSchema, currentSchema, schemaOfFile } from './schema-check.ts'
 import { noParams, Statements } from './statements.ts'
+import type { StatementReporter } from './telemetry.ts'
 import {
   type InteractiveTransaction,
   lockSettingsOf,
@@ -108,7 +110,7 @@ export class Database extends Statements {
 
   /** @internal */
   constructor(route: Route, migrations: readonly string[]) {
-    super(route.runtime)
+    super(route.runtime, route.reporter)
     this.#route = route
     this.#lockClient = new WriteLockClient(route)
     this.#writer = new Writer(route, this.#lockClient)
@@ -142,9 +144,17 @@ export class Database extends Statements {
     if (typeof callback !== 'function') {
       throw new SqlError('BAD_INPUT', 'transaction takes a function; db.begin() needs none')
     }
+    const run = () => this.#runTransaction(callback, settings)
+    return await (this.#route.reporter?.transaction(run) ?? run())
+  }
+
+  async #runTransaction<Result>(
+    callback: (tx: InteractiveTransaction) => Result | PromiseLike<Result>,
+    settings: TransactionSettings | undefined,
+  ): Promise<Result> {
     const written: WriteResults = new Map()
     for (let attempt = 1; ; attempt++) {
-      const tx = await (attempt === 1 ? this.begin(settings) : this.#begin(true, settings))
+      const tx = await this.#begin(attempt > 1, settings, this.#route.reporter)
       try {
         const result = await this.#outerWrites.watch(written, () => callback(tx))
         await tx.commit()
@@ -162,17 +172,26 @@ export class Database extends Statements {
    * retried: after a conflict, its calls reject with the code `CONFLICT`.
    */
   async begin(given: TransactionSettings = {}): Promise<OpenTransaction> {
-    return await this.#begin(false, given)
+    const open = (span?: StatementReporter) => this.#begin(false, given, span)
+    return await (this.#route.reporter?.begin(open) ?? open())
   }
 
-  async #begin(isRetry: boolean, given: TransactionSettings = {}): Promise<OpenTransaction> {
+  async #begin(
+    isRetry: boolean,
+    given: TransactionSettings = {},
+    reporter?: StatementReporter,
+  ): Promise<OpenTransaction> {
     const settings = knownOptions('a transaction', given, transactionOptions)
     const lockSettings = lockSettingsOf(settings)
-    if (!this.#isMigrated) await this.#awaitMigrations(settings)
-    const deadline = startDeadline(this.#route, settings)
-    const lock = await this.#lockClient.beginTransaction(deadline, lockSettings)
-    if (isRetry) lock.fullHoldsLeft = Infinity
-    return new OpenTransaction(this.#route, lock, this.#outerWrites, settings)
+    try {
+      if (!this.#isMigrated) await this.#awaitMigrations(settings)
+      const deadline = startDeadline(this.#route, settings)
+      const lock = await this.#lockClient.beginTransaction(deadline, lockSettings)
+      if (isRetry) lock.fullHoldsLeft = Infinity
+      return new OpenTransaction(this.#route, lock, this.#outerWrites, settings, reporter)
+    } catch (error) {
+      throw withCallerStack(error)
+    }
   }
 
   /** Runs a procedure of the members in one transaction, and resolves with its result. */
@@ -185,9 +204,23 @@ export class Database extends Statements {
     if (typeof name !== 'string' || !Array.isArray(args)) {
       throw new SqlError('BAD_INPUT', 'call takes the name of a procedure, and an array')
     }
+    const run = () => this.#callWhenActive(name, version, args, settings)
+    try {
+      return (await (this.#route.reporter?.procedure(name, run) ?? run())) as Result
+    } catch (error) {
+      throw withCallerStack(error)
+    }
+  }
+
+  async #callWhenActive(
+    name: string,
+    version: number | null,
+    args: readonly unknown[],
+    settings: OperationSettings,
+  ): Promise<unknown> {
     for (const deadline = startDeadline(this.#route, settings); ; ) {
       try {
-        return (await this.#write(['call', name, version, args], settings)) as Result
+        return await this.#write(['call', name, version, args], settings)
       } catch (error) {
         const isEarly = error instanceof SqlError && error.code === 'NOT_ACTIVE'
         const hasTime = deadline.leftMs > activationPauseMs

@@ -6,7 +6,7 @@ import type {
   QuerySettings,
   ReadySettings,
 } from 'kontiki'
-import { Deadline } from 'kontiki/internal/library'
+import { Deadline, withoutRequestSpans } from 'kontiki/internal/library'
 import type { Query } from '../engine/commands.ts'
 import { SqlError } from '../engine/errors.ts'
 import {
@@ -19,12 +19,15 @@ import {
 } from '../engine/requests.ts'
 import type { Runtime } from '../engine/runtime.ts'
 import { decode, decodeResponse, encode, malformed, type PackedTable } from '../engine/values.ts'
+import type { SqlReporter } from './telemetry.ts'
 
 /** How a database reaches its cluster. */
 export interface Route extends DiskCalls {
   /** The timeout of operations that set none themselves. */
   readonly timeoutMs: number
   readonly runtime: Runtime
+  /** Reports the program's calls. Absent without telemetry. */
+  readonly reporter?: SqlReporter
   /** The local copy; null unless this process has the file. A takeover or a repair replaces it. */
   copy: OwnCopy | null
   /** Returns why the member cannot serve; null if it can. Absent in a client. */
@@ -77,8 +80,9 @@ export function startDeadline(route: Route, settings: OperationSettings): Deadli
 
 /** Sends a request as a linearizable query. Retries in the format of earlier releases if needed. */
 export function ask(route: Route, request: Request, limits?: OperationSettings): Promise<unknown> {
+  // Requests for the write lock are repeated for as long as a call waits, so they get no spans.
   const send = async (form: Request): Promise<unknown> =>
-    decodeResponse(await route.query(encodeRequest(form), limits))
+    decodeResponse(await withoutRequestSpans(() => route.query(encodeRequest(form), limits)))
   return send(request).catch((error) => {
     const earlier = needsLegacyFormat(error) ? toLegacyFormat(request) : null
     return earlier === null ? Promise.reject(error) : send(earlier)
