@@ -3,7 +3,7 @@
 // files whose source no longer exists, and turns imports between the workspaces into relative
 // paths. It binds the compiled code to Node's real timers, and bundles the library's folders, the
 // programs, and the CommonJS build for Jest. With --generate it stops after the first step. Other
-// arguments go to tsc.
+// arguments go to tsc. docs/internals/maintaining.md describes the outputs.
 import { spawnSync } from 'node:child_process'
 import { hash } from 'node:crypto'
 import {
@@ -31,15 +31,48 @@ const libraryModules = join(library, 'compiled')
 const commonJsFolder = 'commonjs'
 const script = fileURLToPath(import.meta.url)
 
+function fail(problem) {
+  console.error(`build: ${problem}`)
+  process.exit(1)
+}
+
 function run(script, args) {
   const result = spawnSync(process.execPath, [join(root, 'node_modules', script), ...args], {
     cwd: root,
     stdio: ['ignore', 'inherit', 'inherit'],
   })
-  if (result.status !== 0) {
-    console.error(`build: ${script} failed`)
-    process.exit(1)
+  if (result.status !== 0) fail(`${script} failed`)
+}
+
+/**
+ * Whether each required pattern has matched in any file. After a change to the sources or the
+ * compiler, a pattern can miss its code, and the output would fail only when a user runs it.
+ */
+const requiredPatterns = new Map()
+
+/** Notes whether a step's pattern, a string or a regular expression, matches this code. */
+function trackPattern(step, pattern, code) {
+  const name = `${pattern} (${step})`
+  if (requiredPatterns.get(name)) return
+  const matches = typeof pattern === 'string' ? code.includes(pattern) : code.search(pattern) >= 0
+  requiredPatterns.set(name, matches)
+}
+
+/** Applies pairs of a required pattern and its replacement, in order. */
+function rewrite(step, code, replacements) {
+  let rewritten = code
+  for (const [pattern, replacement] of replacements) {
+    trackPattern(step, pattern, rewritten)
+    rewritten = rewritten.replaceAll(pattern, replacement)
   }
+  return rewritten
+}
+
+function checkRequiredPatterns() {
+  const unmatched = [...requiredPatterns.keys()].filter((name) => !requiredPatterns.get(name))
+  if (unmatched.length === 0) return
+  const advice = 'Adapt each pattern in scripts/build.mjs, or remove it if its code is gone.'
+  fail(`these required patterns match nothing:\n  ${unmatched.join('\n  ')}\n${advice}`)
 }
 
 function newer(source, target) {
@@ -89,14 +122,18 @@ function writeTypesForRequire(folder) {
     const text = hasPeer
       ? declarations
       : `export * from './${basename(types.default, '.d.ts')}.js'\n`
-    writeFileSync(join(folder, types.require), text.replace(/^.* from '\./gm, '// @ts-ignore\n$&'))
+    const ignoring = rewrite('types for require', text, [[/^.* from '\./gm, '// @ts-ignore\n$&']])
+    writeFileSync(join(folder, types.require), ignoring)
   }
 }
 
 /** An import of a workspace by its name. Lines of doc comments do not match. */
 const importByName = /^(?!\s*\/?\*).*\b(?:from |import ?\(?)['"](?:kontiki|@kontiki\/\w+)['"/].*$/gm
 
-/** The workspaces are installed as one package, in which their names cannot be resolved. */
+/**
+ * The workspaces are installed as one package, in which their names cannot be resolved. A repeated
+ * build finds nothing to change, so this pattern is not required: `isExternal` checks the result.
+ */
 function makeImportsRelative(dist) {
   for (const name of readdirSync(dist, { recursive: true })) {
     if (!/\.(js|d\.ts)$/.test(name)) continue
@@ -128,11 +165,20 @@ function bindRealTimers(dist) {
       return list.split(',').map((one) => one.trim().split(' ').at(-1))
     })
     const imports = Object.entries(timers).flatMap(([module, pattern]) => {
+      trackPattern('real timers', pattern, code)
       const names = [...new Set(code.match(pattern))].filter((one) => !bound.includes(one))
       return names.length === 0 ? [] : [`import { ${names.join(', ')} } from '${module}';\n`]
     })
     if (imports.length > 0) writeFileSync(join(dist, name), text + imports.join(''))
   }
+}
+
+/** Whether an import names another package. Throws for one that `makeImportsRelative` missed. */
+function isExternal(id, importer) {
+  if (/^@?kontiki(\/|$)/.test(id)) {
+    throw new Error(`${importer} still imports ${id} by name: adapt makeImportsRelative`)
+  }
+  return /^[\w@]/.test(id) && !isAbsolute(id)
 }
 
 /** Bundles compiled modules into `output.dir`, without the packages that they depend on. */
@@ -145,7 +191,7 @@ async function writeBundle(input, plugin, output) {
     // The tests of upgrades change a version in one place.
     optimization: { inlineConst: false },
     preserveEntrySignatures: output.codeSplitting ? 'allow-extension' : 'exports-only',
-    external: (id) => /^[\w@]/.test(id) && !isAbsolute(id),
+    external: isExternal,
     plugins: [plugin],
     output: { keepNames: true, comments: false, cleanDir: true, ...output },
   })
@@ -210,7 +256,7 @@ function writePrograms() {
       const url = `new URL(${pathLiteral(dir, id)}, import.meta.url).href`
       // Otherwise each module that only exports from others would leave an empty file to load.
       const moduleSideEffects = onlyExports(code) ? false : null
-      return { code: code.replaceAll('import.meta.url', url), moduleSideEffects }
+      return { code: rewrite('programs', code, [['import.meta.url', url]]), moduleSideEffects }
     },
   }
   return writeBundle(programs, inPlace, { dir })
@@ -236,18 +282,19 @@ function writeCommonJs() {
   const forJest = {
     name: 'for Jest',
     transform(code, id) {
-      return code
-        .replace(/import\(\w+\([^()]*\bmoduleUrl\s*\)\)/, () => `import(${consoleRoutes})`)
-        .replaceAll('import.meta.resolve', 'undefined')
-        .replaceAll(
-          'import.meta.url',
-          `new URL(${pathLiteral(dir, id)}, require('node:url').pathToFileURL(__filename)).href`,
-        )
-        .replace(/^import (\{.*\}) from ['"]node:process['"]/m, 'const $1 = realProcess')
-        .replaceAll('process.nextTick(', 'realProcess.nextTick(')
+      const url = `new URL(${pathLiteral(dir, id)}, require('node:url').pathToFileURL(__filename))`
+      return rewrite('CommonJS', code, [
+        [/import\(\w+\([^()]*\bmoduleUrl\s*\)\)/g, () => `import(${consoleRoutes})`],
+        ['import.meta.resolve', 'undefined'],
+        ['import.meta.url', `${url}.href`],
+        [/^import (\{.*\}) from ['"]node:process['"]/gm, 'const $1 = realProcess'],
+        ['process.nextTick(', 'realProcess.nextTick('],
+      ])
     },
     // The mock timers of `node:test` replace the functions of these modules, so they are copied.
-    renderChunk: (code) => code.replace(/require\("node:timers[/\w]*"\)/g, '({ ...$& })'),
+    renderChunk(code) {
+      return rewrite('CommonJS', code, [[/require\("node:timers[/\w]*"\)/g, '({ ...$& })']])
+    },
   }
   const input = entries.map(([key, one]) => [key.slice(2) || 'index', one.default])
   return writeBundle(Object.fromEntries(input), forJest, {
@@ -268,7 +315,7 @@ for (const output of [libraryModules, join(library, 'dist')]) {
 removeOrphans(libraryModules)
 bindRealTimers(libraryModules)
 for (const workspace of workspaces) {
-  // Vite builds the page when it is needed: see CONTRIBUTING.md.
+  // Vite builds the page when it is needed.
   if (workspace === 'packages/page') continue
   removeOrphans(join(root, workspace, 'dist'))
   if (workspace === 'packages/kontiki') await writeLibrary()
@@ -280,4 +327,5 @@ for (const name of ['sqlite', 'server', 'testing', 'grpc']) {
 await Promise.all([writePrograms(), writeCommonJs()])
 writeTypesForRequire(root)
 writeTypesForRequire(join(root, 'packages/grpc'))
+checkRequiredPatterns()
 writeFileSync(join(root, 'course/dist/.built'), '')
