@@ -5,6 +5,7 @@ import { fromParent } from '../load/group.mjs'
 import { loadBullMq } from './bullmq.js'
 import { runInstance } from './instance.ts'
 import { clientOptions } from './postgres-servers.js'
+import { inTransaction } from './postgres-transaction.js'
 import {
   type Backend,
   type Background,
@@ -50,21 +51,13 @@ async function query(on: pg.Pool | pg.PoolClient, sql: string, values: unknown[]
 }
 
 /** Locks rows at the default isolation level, so that no transaction has to be repeated. */
-async function transaction(action: (tx: ShopTransaction) => Promise<void>): Promise<void> {
-  const client = await pool.connect()
-  try {
-    await client.query('BEGIN')
-    await action({
+function transaction(action: (tx: ShopTransaction) => Promise<void>): Promise<void> {
+  return inTransaction(pool, (client) => {
+    return action({
       run: (sql, params) => query(client, sql, params),
       getForUpdate: async (sql, params) => (await query(client, `${sql} FOR UPDATE`, params))[0],
     })
-    await client.query('COMMIT')
-  } catch (error) {
-    await client.query('ROLLBACK')
-    throw error
-  } finally {
-    client.release()
-  }
+  })
 }
 
 async function holdLock(onError: Background['onError']): Promise<void> {
