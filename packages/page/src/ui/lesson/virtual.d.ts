@@ -12,7 +12,7 @@ declare module 'virtual:code' {
 
 /** Written by vite/repository.ts. */
 declare module 'virtual:scenarios' {
-  export const scenarios: readonly import('../lessons/situations.ts').Situation[]
+  export const scenarios: readonly import('../../lessons/situations.ts').Situation[]
 }
 
 declare module '*.css'
