@@ -29,14 +29,15 @@ import { DemoCluster, type DemoFolder, demoServers, folderName, openFolder } fro
 const lookEveryMs = 25
 
 const help = [
-  'NAME        send the command NAME (letters, digits, - and _) to the servers',
-  'send NAME   the same, if NAME is one of these words',
-  'status      show the state of the servers',
-  'log [N]     show the logs side by side, or the whole log of server N',
-  'print [N]   show all details of the servers, or of server N',
-  'suspend N   stop server N from answering; resume N lets it answer again',
-  'kill N      kill -9 server N; start N restarts it with its data on disk',
-  'exit        stop the servers; committed commands are kept',
+  'NAME          send the command NAME (letters, digits, - and _) to the servers',
+  'send NAME     the same, if NAME is one of these words',
+  'status        show the state of the servers',
+  'log [N]       show the logs side by side, or the whole log of server N',
+  'print [N]     show all details of the servers, or of server N',
+  'suspend N     stop server N from answering; resume N lets it answer again',
+  'kill N        kill -9 server N; start N restarts it with its data on disk',
+  'kill leader   kill the current leader; suspend, log and print accept leader too',
+  'exit          stop the servers; committed commands are kept',
 ]
 
 /** Diagnostics that the demo does not print: it reports these events in its own words. */
@@ -243,15 +244,16 @@ class Demo {
     this.#tell(...statusLines(views, this.#paint))
   }
 
-  async #print(wanted: number | null): Promise<void> {
+  async #print(wanted: ServerName | null): Promise<void> {
     await this.#sending.settle()
-    for (const server of this.#shown(wanted)) this.#tell(...(await server.print()), '')
+    for (const server of await this.#shown(wanted)) this.#tell(...(await server.print()), '')
   }
 
-  async #log(wanted: number | null): Promise<void> {
+  async #log(wanted: ServerName | null): Promise<void> {
     await this.#sending.settle()
+    const shown = await this.#shown(wanted)
     const views = await Promise.all(
-      this.#shown(wanted).map(async (server) => ({
+      shown.map(async (server) => ({
         server: server.number,
         lines: await server.log(),
       })),
@@ -261,16 +263,25 @@ class Demo {
   }
 
   /** Returns the requested server, even if it is not running, or else all running ones. */
-  #shown(wanted: number | null): ClusterServer[] {
-    if (wanted !== null) return [this.#cluster.server(wanted)]
+  async #shown(wanted: ServerName | null): Promise<ClusterServer[]> {
+    if (wanted !== null) return [await this.#find(wanted)]
     return this.#cluster.servers.filter(({ isRunning }) => isRunning)
   }
 
-  async #change(what: 'suspend' | 'resume' | 'kill' | 'start', number: number): Promise<void> {
+  /** Returns a server. For the leader, it first waits for an election in progress. */
+  async #find(name: ServerName): Promise<ClusterServer> {
+    if (name !== 'leader') return this.#cluster.server(name)
+    await this.#sending.awaitLeader()
+    const leader = this.#cluster.leader()
+    if (leader === null) throw new Error('there is no leader at the moment')
+    return leader
+  }
+
+  async #change(what: 'suspend' | 'resume' | 'kill' | 'start', name: ServerName): Promise<void> {
     // Commands sent before the change must not be lost because of it.
     await this.#sending.settle()
-    const server = this.#cluster.server(number)
-    const { isRunning, condition } = server
+    const server = await this.#find(name)
+    const { number, isRunning, condition } = server
     if (what === 'start') {
       if (isRunning) throw new Error(`server ${number} is already running`)
       await server.start()
@@ -353,12 +364,15 @@ async function runDemo(fresh: boolean, hasPage: boolean): Promise<void> {
  * demo's words needs `send` before it.
  */
 
-/** A parsed line. Servers are numbered from 1. */
+/** Servers are numbered from 1. */
+type ServerName = number | 'leader'
+
+/** A parsed line. */
 type DemoInput =
   | { readonly kind: 'nothing' }
   | { readonly kind: 'send'; readonly command: string }
-  | { readonly kind: 'print' | 'log'; readonly server: number | null }
-  | { readonly kind: 'suspend' | 'resume' | 'kill' | 'start'; readonly server: number }
+  | { readonly kind: 'print' | 'log'; readonly server: ServerName | null }
+  | { readonly kind: 'suspend' | 'resume' | 'kill' | 'start'; readonly server: ServerName }
   | { readonly kind: 'status' | 'help' | 'exit' }
   | { readonly kind: 'wrong'; readonly problem: string }
 
@@ -377,6 +391,9 @@ const words = {
 } as const
 
 type DemoWord = keyof typeof words
+
+/** The words that accept `leader` as their server. A stopped or suspended server does not lead. */
+const leaderWords: readonly string[] = ['print', 'log', 'suspend', 'kill']
 
 /** The limits for valid input. */
 interface InputBounds {
@@ -413,6 +430,10 @@ function ours(word: DemoWord, rest: readonly string[], bounds: InputBounds): Dem
     const hint = `to send a command of that name: send ${word}`
     return wrong(`${word} needs a server, ${serverNames(bounds)} (${hint})`)
   }
+  if (argument === 'leader') {
+    if (leaderWords.includes(word)) return { kind: word, server: argument } as DemoInput
+    return wrong(`${word} needs the number of a server: ${serverNames(bounds)}`)
+  }
   const server = /^\d{1,3}$/.test(argument) ? Number(argument) : 0
   if (server < 1 || server > bounds.servers) {
     return wrong(`there is no server ${argument}: ${serverNames(bounds)}`)
@@ -438,9 +459,10 @@ function serverNames({ servers }: InputBounds): string {
 /** Returns all lines that the Tab key can complete. */
 export function completions(servers: number): string[] {
   return Object.entries(words).flatMap(([word, argument]) => {
-    const numbers = Array.from({ length: servers }, (_, i) => `${word} ${i + 1}`)
-    if (argument === 'server') return numbers
-    return argument === 'server?' ? [word, ...numbers] : [word]
+    const lines = Array.from({ length: servers }, (_, i) => `${word} ${i + 1}`)
+    if (leaderWords.includes(word)) lines.push(`${word} leader`)
+    if (argument === 'server') return lines
+    return argument === 'server?' ? [word, ...lines] : [word]
   })
 }
 

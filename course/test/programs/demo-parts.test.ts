@@ -36,6 +36,8 @@ describe('a line of input', () => {
     ['print 2', { kind: 'print', server: 2 }],
     ['log  3', { kind: 'log', server: 3 }],
     ['kill 1', { kind: 'kill', server: 1 }],
+    ['kill leader', { kind: 'kill', server: 'leader' }],
+    ['leader', { kind: 'send', command: 'leader' }],
     ['start 2', { kind: 'start', server: 2 }],
     ['suspend 3', { kind: 'suspend', server: 3 }],
     ['resume 3', { kind: 'resume', server: 3 }],
@@ -50,6 +52,7 @@ describe('a line of input', () => {
     ['kill 4', 'there is no server 4: 1, 2 or 3'],
     ['kill 0', 'there is no server 0: 1, 2 or 3'],
     ['kill two', 'there is no server two: 1, 2 or 3'],
+    ['start leader', 'start needs the number of a server: 1, 2 or 3'],
     ['kill 1 2', 'kill accepts only one server'],
     ['print 1 2', 'print accepts only one server'],
     ['status 1', 'status has no arguments'],
@@ -65,9 +68,14 @@ describe('a line of input', () => {
   test('is completed to a known word, with a server if the word needs one', () => {
     const all = completions(2)
     expect(all.filter((line) => line.startsWith('s'))).toEqual([
-      ...['suspend 1', 'suspend 2', 'start 1', 'start 2', 'status', 'send'],
+      ...['suspend 1', 'suspend 2', 'suspend leader', 'start 1', 'start 2', 'status', 'send'],
     ])
-    expect(all.filter((line) => line.startsWith('log'))).toEqual(['log', 'log 1', 'log 2'])
+    expect(all.filter((line) => line.startsWith('log'))).toEqual([
+      'log',
+      'log 1',
+      'log 2',
+      'log leader',
+    ])
     for (const line of all) {
       if (line !== 'send') expect(parseInput(line, bounds).kind).toBe(line.split(' ')[0])
     }

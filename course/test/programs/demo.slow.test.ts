@@ -77,6 +77,18 @@ describe('kontiki demo, without a terminal', () => {
     await workplace.expectNothingLeft()
   })
 
+  test('kills one leader after another, until no majority is left', async () => {
+    const { status, stdout, stderr } = await workplace.run(['demo'], 'kill leader\n'.repeat(3))
+    const kills = [...stdout.matchAll(/^server (\d) killed$/gm)]
+    expect(kills).toHaveLength(2)
+    for (const { 1: killed, index } of kills) {
+      const leaders = stdout.slice(0, index).match(/\d(?= became leader)/g)
+      expect(killed).toBe(leaders?.at(-1))
+    }
+    expect(stderr).toBe('kontiki demo: there is no leader at the moment\n')
+    expect(status).toBe(0)
+  })
+
   test('continues with the commands of an earlier demo, except with --fresh', async () => {
     await workplace.run(['demo'], 'one\ntwo\n')
     const list = serverList()
