@@ -6,8 +6,8 @@ import type { Report } from './service.ts'
 
 const servicePath = fileURLToPath(new URL('./service.js', import.meta.url))
 
-/** The lock passes on this long after its holder was killed. */
-export const lockTtl = '3s'
+/** The lock and the job of a killed instance pass to another instance after this time. */
+export const ttl = '3s'
 
 export interface InstanceEvents {
   reported(instance: Instance, report: Report): void
@@ -16,12 +16,14 @@ export interface InstanceEvents {
 }
 
 /** What is known of a running process. */
-interface Running {
+export interface Running {
   readonly program: Program
   readonly startedAt: number
   consoleUrl: string | null
   isLeader: boolean
   hasLock: boolean
+  /** The id of the job that the instance is running. */
+  job: string | null
 }
 
 export class Instance {
@@ -35,7 +37,7 @@ export class Instance {
 
   constructor(id: string, servers: string, folder: string, events: InstanceEvents) {
     this.id = id
-    this.#command = [process.execPath, servicePath, id, servers, join(folder, id), lockTtl]
+    this.#command = [process.execPath, servicePath, id, servers, join(folder, id), ttl]
     this.#events = events
   }
 
@@ -43,7 +45,7 @@ export class Instance {
   start(): Promise<void> {
     // With a group of its own, the process does not receive the terminal's Ctrl-C.
     const program = new Program(this.#command, { hasGroup: true, hasChannel: true })
-    const state = { consoleUrl: null, isLeader: false, hasLock: false }
+    const state = { consoleUrl: null, isLeader: false, hasLock: false, job: null }
     const running: Running = { program, startedAt: performance.now(), ...state }
     this.running = running
     return new Promise((resolve, reject) => {
@@ -76,4 +78,6 @@ function note(running: Running, report: Report): void {
   if (report.kind === 'role') running.isLeader = report.isLeader
   if (report.kind === 'locked') running.hasLock = true
   if (report.kind === 'unlocked') running.hasLock = false
+  if (report.kind === 'jobStarted') running.job = report.job
+  if (report.kind === 'jobEnded') running.job = null
 }

@@ -1,12 +1,12 @@
 /**
  * One instance of the tour's service. It has a member of the store inside its process, and with
- * that a counter, a lock and two scheduled tasks. The tour starts this file three times.
+ * that a counter, a lock, two scheduled tasks and a job queue. The tour starts this file three times.
  */
 import { rmdirSync, rmSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { serveConsole } from '@kontiki/server/internal/page/embedded.js'
-import { type HeldLock, openStore, type Slot } from 'kontiki'
+import { type HeldLock, type JobRun, openStore, type Slot } from 'kontiki'
 
 /** A message from an instance to the tour. */
 export type Report =
@@ -21,9 +21,11 @@ export type Report =
       readonly slotAt: number
       readonly result: string
     }
+  | { readonly kind: 'jobStarted'; readonly job: string; readonly attempt: number }
+  | { readonly kind: 'jobEnded'; readonly job: string; readonly isFinished: boolean }
   | { readonly kind: 'failed'; readonly text: string }
 
-const [id = '', servers = '', dataDir = '', lockTtl = ''] = process.argv.slice(2)
+const [id = '', servers = '', dataDir = '', ttl = ''] = process.argv.slice(2)
 
 function report(message: Report): void {
   if (process.connected) process.send?.(message, undefined, undefined, () => {})
@@ -65,7 +67,7 @@ async function sendInvoices(): Promise<never> {
       await sleep(3000, null, { signal }).finally(() => report({ kind: 'unlocked' }))
     }
     // The call rejects if the lock is lost. The instance then asks for the lock again.
-    await store.lock('invoices', work, { ttl: lockTtl }).catch(() => sleep(100))
+    await store.lock('invoices', work, { ttl }).catch(() => sleep(100))
   }
 }
 
@@ -87,9 +89,34 @@ async function readVisits(): Promise<number> {
   return Number((await store.get('visits'))?.value ?? 0)
 }
 
+const videos = store.queue<number>('videos')
+
+/** Keeps one job in the queue. All instances add it, and its id prevents duplicates. */
+async function addVideos(): Promise<never> {
+  for (;;) {
+    const next = Number((await store.get('last-video'))?.value ?? 0) + 1
+    const job = await videos.add(next, { id: `video-${next}` })
+    await videos.get(job.id, { wait: '1m' })
+  }
+}
+
+/** If this instance is killed during a job, another instance runs the job again. */
+async function encodeVideo(video: number, run: JobRun): Promise<void> {
+  const { id: job, attempt, signal, changes } = run
+  report({ kind: 'jobStarted', job, attempt })
+  try {
+    await sleep(6000, null, { signal })
+    changes.push({ put: 'last-video', value: video })
+  } finally {
+    report({ kind: 'jobEnded', job, isFinished: !signal.aborted })
+  }
+}
+
 await Promise.all([
   countVisits(),
   sendInvoices(),
+  addVideos(),
+  videos.work(encodeVideo, { ttl, onError }),
   schedule('report', '5s', async () => `the counter is at ${await readVisits()}`),
   schedule('archive', '30 2 * * *', async () => {
     const key = `archive/${new Date().toISOString().slice(0, 10)}`

@@ -12,34 +12,43 @@ import { Command } from 'commander'
 import { connectStore } from 'kontiki'
 import { printable } from 'kontiki/internal/base/printable.js'
 import { openBrowser, TourConsole } from './console.ts'
-import { Instance, lockTtl } from './instance.ts'
+import { Instance, type Running, ttl } from './instance.ts'
 import type { Report } from './service.ts'
 
 const ids = ['a', 'b', 'c']
+
+/** The words that name an instance by what it is doing. */
+const roles = new Map<string, (running: Running) => boolean>([
+  ['leader', ({ isLeader }) => isLeader],
+  ['holder', ({ hasLock }) => hasLock],
+  ['worker', ({ job }) => job !== null],
+])
 
 const introduction = [
   'Three instances of a Node.js service run without any other server. They share',
   '  a counter   each instance adds 1 every second       store.increment',
   '  a lock      one instance at a time sends invoices   store.lock',
   '  two tasks   one instance gets each run              store.every',
+  '  a queue     a job survives the kill of its worker   store.queue',
 ]
 
 const help = [
   'kill a        kill -9 an instance: a, b or c',
   'kill leader   kill the leader of the cluster',
   'kill holder   kill the instance that holds the lock',
+  'kill worker   kill the instance that is running a job',
   'start [a]     start the stopped instances, or one of them, with their data',
   'status        show the instances and the counter',
   'exit          stop all instances and delete their data; Ctrl-C does the same',
 ]
 
 const completions = [
-  ...[...ids, 'leader', 'holder'].map((name) => `kill ${name}`),
+  ...[...ids, ...roles.keys()].map((name) => `kill ${name}`),
   ...ids.map((id) => `start ${id}`),
   ...['status', 'help', 'exit'],
 ]
 
-/** How long a word waits for an election, for the next holder, or for the value of the counter. */
+/** How long a word waits for the next leader, holder or worker, or for the value of the counter. */
 const patienceMs = 10_000
 
 class Tour {
@@ -97,7 +106,8 @@ class Tour {
       interrupted: () => process.emit('SIGINT', 'SIGINT'),
     })
     this.#terminal = terminal
-    const advice = 'Try: kill holder, start, kill leader, status. Also: help, exit.'
+    const advice =
+      'Try: kill worker, start, kill holder, start, kill leader. Also: status, help, exit.'
     this.#tell('', ...introduction, '', `The console: ${url}`, advice, '', ...this.#early)
     const execute = async (line: string): Promise<void> => {
       await this.#perform(line).catch((error: Error) => {
@@ -121,13 +131,13 @@ class Tour {
   }
 
   async #find(name: string): Promise<Instance> {
-    if (name !== 'leader' && name !== 'holder') {
+    const hasRole = roles.get(name)
+    if (hasRole === undefined) {
       const instance = this.#instances.find(({ id }) => id === name)
       if (instance !== undefined) return instance
-      throw new Error(`name an instance: ${ids.join(', ')}, leader or holder`)
+      throw new Error(`name an instance: ${ids.join(', ')}, leader, holder or worker`)
     }
-    const role = name === 'leader' ? 'isLeader' : 'hasLock'
-    const find = () => this.#instances.find(({ running }) => running?.[role])
+    const find = () => this.#instances.find(({ running }) => running !== null && hasRole(running))
     await this.#waitFor(() => find() !== undefined || !this.#hasMajority)
     const found = find()
     if (found === undefined) throw new Error(`there is no ${name} at the moment`)
@@ -142,7 +152,9 @@ class Tour {
     const notes = [
       `${left.join(' and ')} are a majority, so the service continues.`,
       running.isLeader && `${id} was the leader, so the others elect a new leader.`,
-      running.hasLock && `${id} held the lock, which passes on after its ttl of ${lockTtl}.`,
+      running.hasLock && `${id} held the lock, which passes on after its ttl of ${ttl}.`,
+      running.job !== null &&
+        `${id} was running the job "${running.job}", which another instance takes over after ${ttl}.`,
     ]
     const outage = 'No majority is left, so the service waits. No data is lost. Type start.'
     this.#event(instance, this.#paint('red', `is killed (process ${running.program.child.pid})`))
@@ -165,9 +177,10 @@ class Tour {
       const role = running?.isLeader ? this.#paint('green', 'leader') : 'running'
       const state = running === null ? this.#paint('red', 'stopped') : role
       const pid = String(running?.program.child.pid ?? '-')
-      return [id, pid, state, running?.hasLock ? 'holds it' : '-', String(increments)]
+      const lock = running?.hasLock ? 'holds it' : '-'
+      return [id, pid, state, lock, running?.job ?? '-', String(increments)]
     })
-    const titles = ['instance', 'process', 'state', 'lock', 'increments']
+    const titles = ['instance', 'process', 'state', 'lock', 'job', 'increments']
     const columns = titles.map((title) => ({ title }))
     this.#tell(...tableLines(columns, rows, this.#paint), await this.#counterLine())
   }
@@ -190,6 +203,12 @@ class Tour {
     } else if (report.kind === 'ran') {
       const slot = this.#paint('dim', `(due ${clockTime(report.slotAt)})`)
       tell(`runs the task "${report.task}": ${report.result} ${slot}`)
+    } else if (report.kind === 'jobStarted') {
+      const again = this.#paint('green', `takes over the job "${report.job}"`)
+      const attempt = this.#paint('dim', `(attempt ${report.attempt})`)
+      tell(report.attempt === 1 ? `starts the job "${report.job}"` : `${again} ${attempt}`)
+    } else if (report.kind === 'jobEnded') {
+      tell(`${report.isFinished ? 'finishes' : 'interrupts'} the job "${report.job}"`)
     } else if (report.kind === 'failed') tell(this.#paint('dim', `reports: ${report.text}`))
   }
 
@@ -227,7 +246,7 @@ function quoted(word: string): string {
 export function tourCommand(): Command {
   return new Command('tour')
     .description(
-      'Starts three instances of a small service with a counter, a lock and scheduled tasks, and ' +
+      'Starts three instances of a small service with a counter, a lock, tasks and jobs, and ' +
         'opens their console in the browser. Kill and restart instances at the prompt, and see ' +
         'what continues. The data is in a temporary folder, which is deleted at the end.',
     )

@@ -59,13 +59,23 @@ test('the lock, the task, the counter and the console outlive any instance', asy
   const tokens = [...tour.stdout.matchAll(/\(token (\d+)\)/g)].map(([, token]) => Number(token))
   expect(tokens).toEqual([...new Set(tokens)].sort((one, other) => one - other))
 
-  await ask('kill d', /name an instance: a, b, c, leader or holder/)
+  await ask('kill d', /name an instance: a, b, c, leader, holder or worker/)
   await ask('start a', /a is already running/)
   await ask('\u001b[2J', /there is no command "\S+": type help/)
   expect(tour.stdout).not.toContain('\u001b')
   await ask('exit', /their data is deleted/)
   expect(await tour.ended).toMatchObject({ status: 0, stderr: '' })
   await expectNothingLeft()
+})
+
+test('another instance finishes the job of a killed worker', async () => {
+  const { tour, ask } = await start('tour')
+  const [, worker = '', video] = await ask('kill worker', /(\w) was running the job "video-(\d+)"/)
+  const others = `[${'abc'.replace(worker, '')}]`
+  await tour.shows(new RegExp(`${others} {2}takes over the job "video-${video}" \\(attempt 2\\)`))
+  await tour.shows(new RegExp(`${others} {2}finishes the job "video-${video}"`))
+  // The next job is added only when the cluster has recorded this one as done.
+  await tour.shows(new RegExp(`the job "video-${Number(video) + 1}"`))
 })
 
 // `npm start -- tour` runs `kontiki demo tour`.
