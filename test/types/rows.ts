@@ -1,0 +1,44 @@
+/** The types of SQL rows and parameters. */
+import { openStore } from 'kontiki'
+import { type Database, defineDatabase, type SqlValue } from 'kontiki/sqlite'
+import { expectTypeOf } from 'vitest'
+
+interface User {
+  id: number
+  name: string
+}
+
+const select = 'SELECT id, name FROM users'
+
+export async function rowsHaveSqlValuesByDefault(): Promise<void> {
+  const store = await openStore({ dataDir: 'data', machines: { db: defineDatabase() } })
+  expectTypeOf(await store.machines.db.all(select)).toEqualTypeOf<Record<string, SqlValue>[]>()
+}
+
+export async function rowsHaveTheGivenShape(db: Database): Promise<void> {
+  expectTypeOf(await db.all<User>(select)).toEqualTypeOf<User[]>()
+  expectTypeOf((await db.run<User>(select)).rows[0]).toEqualTypeOf<User | undefined>()
+  const user = await db.get<User>(select)
+  expectTypeOf(user?.name).toEqualTypeOf<string | undefined>()
+  // @ts-expect-error: there may be no row
+  void user.name
+  // @ts-expect-error: the shape has no such column
+  void user?.email
+}
+
+export async function aTransactionReturnsTheResultOfItsCallback(db: Database): Promise<void> {
+  expectTypeOf(await db.transaction((tx) => tx.all<User>(select))).toEqualTypeOf<User[]>()
+  // @ts-expect-error: the transaction commits when the callback returns
+  await db.transaction((tx) => tx.commit())
+}
+
+export async function parametersAreSqlValues(db: Database): Promise<void> {
+  await db.run('VALUES (?, ?, ?, ?, ?, ?)', [1, 2n, 'three', null, true, new Uint8Array()])
+  await db.run('VALUES (:name)', { name: 'Ada' })
+  // @ts-expect-error: SQLite has no dates
+  await db.run('VALUES (?)', [new Date()])
+  // @ts-expect-error: a missing value must be null
+  await db.run('VALUES (:name)', { name: undefined })
+  // @ts-expect-error: a single parameter needs an array too
+  await db.run('VALUES (?)', 'Ada')
+}
