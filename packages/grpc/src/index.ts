@@ -1,4 +1,8 @@
-/** A small, fast gRPC server on plain sockets. */
+/**
+ * A small, fast gRPC server on plain sockets.
+ *
+ * @module @kontiki/grpc
+ */
 export type { Answer, MessageInParts } from './answers.ts'
 export type { BidirectionalCall, Call, Method, ServerStreamingCall } from './call.ts'
 export type { Limits } from './connection.ts'

@@ -1,4 +1,8 @@
-/** `kontiki/express-session`: session stores for express-session and for @fastify/session. */
+/**
+ * `kontiki/express-session`: session stores for express-session and for `@fastify/session`.
+ *
+ * @module kontiki/express-session
+ */
 import { checkNames, OptionError } from '../base/options.ts'
 import { type Keyspace, parseTtl } from '../store-api/index.ts'
 import { type AdapterStore, adapterKeys, ttlFor } from './adapter-keys.ts'

@@ -1,4 +1,8 @@
-/** `kontiki/keyv`: a storage adapter for Keyv, which cache-manager and NestJS use. */
+/**
+ * `kontiki/keyv`: a storage adapter for Keyv, which cache-manager and NestJS use.
+ *
+ * @module kontiki/keyv
+ */
 import { EventEmitter } from 'node:events'
 import { checkNames } from '../base/options.ts'
 import type { Keyspace } from '../store-api/index.ts'

@@ -110,8 +110,8 @@ export interface ByteMachine extends StateMachine<Uint8Array, Uint8Array, Uint8A
   restoreInSteps?(chunks: Iterable<Uint8Array>): Steps<void>
 
   /**
-   * Like `query`, in short steps, between which commands are applied. It may throw {@link
-   * AnswerTooLarge} instead of building an answer of more than `bytesMax`.
+   * Like `query`, in short steps, between which commands are applied. It may throw
+   * `AnswerTooLarge` instead of building an answer of more than `bytesMax`.
    */
   queryInSteps?(query: Uint8Array, bytesMax: number): Steps<Uint8Array>
 

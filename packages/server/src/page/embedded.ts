@@ -1,4 +1,8 @@
-/** `kontiki/console`: the operator's console for a store that runs inside a program. */
+/**
+ * `kontiki/console`: the operator's console for a store that runs inside a program.
+ *
+ * @module kontiki/console
+ */
 import { randomUUID } from 'node:crypto'
 import { BroadcastChannel } from 'node:worker_threads'
 import { type MemberStore, OptionError } from 'kontiki'

@@ -1,4 +1,8 @@
-/** The entry `kontiki/linearizability`: the checker, and the names that it had in version 0.1. */
+/**
+ * The entry `kontiki/linearizability`: the checker, and the names that it had in version 0.1.
+ *
+ * @module kontiki/linearizability
+ */
 import type { RecordedOperation } from '../linearizability/index.ts'
 
 export * from '../linearizability/index.ts'

@@ -1,4 +1,8 @@
-/** The entry `kontiki/sim`: the simulator, and the parts of it that version 0.1 exported. */
+/**
+ * The entry `kontiki/sim`: the simulator, and the parts of it that version 0.1 exported.
+ *
+ * @module kontiki/sim
+ */
 import * as sim from '../sim/index.ts'
 import { Marks } from './marks.ts'
 import {
