@@ -1,15 +1,29 @@
 /**
- * The references of the API, the settings and the errors are generated from the types and their
- * doc comments. `UPDATE=1` rewrites them.
+ * The references of the API, the types, the settings and the errors are generated from the sources
+ * and their doc comments. `UPDATE=1` rewrites them.
  */
-import { test } from 'vitest'
+import { expect, test } from 'vitest'
+import { readText } from '../tidy/tree.ts'
 import { apiPage } from './reference/api.ts'
 import { errorsPage } from './reference/errors.ts'
 import { expectCurrent } from './reference/markdown.ts'
 import { settingsPage } from './reference/settings.ts'
+import { typesPage } from './reference/types.ts'
 
 test('the reference of the API is up to date', () => {
   expectCurrent('docs/reference/api.md', apiPage())
+})
+
+test('the reference of the types is up to date', () => {
+  expectCurrent('docs/reference/types.md', typesPage())
+})
+
+test('links lead from a call to the fields of its result, and to their types', () => {
+  expect(apiPage()).toContain('[`status(): ServerStatus`](types.md#serverstatus)')
+  const types = readText('docs/reference/types.md')
+  expect(types).toContain('| `missingMembers?` | [`ServerId[]`](#serverid) |')
+  expect(types).toContain('| `repairs.count` | `number` |')
+  expect(types).toContain('type ServerId = string')
 })
 
 test('the reference of the settings is up to date', () => {

@@ -2,42 +2,33 @@
 import ts from 'typescript'
 import { meaningOf } from './explained.ts'
 import { anchor, code, page, table, withFirst } from './markdown.ts'
-import { isSettings, sectionOf } from './settings.ts'
+import { isListed } from './sections.ts'
 import {
   checker,
   descriptionOf,
   type Export,
   entries,
   exported,
-  isError,
-  isMethod,
-  parameterTypesOf,
   propertiesOf,
-  signaturesOf,
   summaryOf,
   typeOf,
 } from './sources.ts'
+import { memberText } from './type-text.ts'
 
 const opening = `This page lists the functions of the package, and the methods of the objects that
-they return. Other pages have the [settings](settings.md), the [errors](errors.md) and
-[the Raft core](core.md). Your editor shows the complete types and comments. Deprecated names,
-\`kontiki/sim\` and \`kontiki/linearizability\` are left out.
+they return. Other pages have the [fields of results and of the status](types.md), the
+[settings](settings.md), the [errors](errors.md) and [the Raft core](core.md). Deprecated names,
+\`kontiki/sim\` and \`kontiki/linearizability\` are only in the [HTML reference](#html-reference).
 
 \`kontiki/client\` has the same exports as \`kontiki\`, without those that run a server. An object
 with the method \`close\` can usually be declared with \`await using\`, which calls that method at
 the end of the block.`
 
-/** Programs often read the fields of these types. Other types without methods are not listed. */
-const records = [
-  'HeldLock',
-  'Slot',
-  'Job',
-  'JobRun',
-  'StoreEntry',
-  'CommandContext',
-  'RunResult',
-  'ServerEvents',
-]
+const htmlReference = `## HTML reference
+
+The HTML reference has every export of every entry, with its complete comment, its examples and a
+search. To build it, run \`npm run docs\` in a clone of the repository, and open
+\`dist/api/index.html\`. Your editor shows the same types and comments.`
 
 /** The sections that most readers look for come first. The others follow by name. */
 const first = ['Keyspace', 'Store', 'MemberStore', 'Database']
@@ -51,19 +42,6 @@ const usualFunctions = [
   'openCluster',
 ]
 
-/** These types have methods, but only Kontiki or another library calls them. */
-const skipped = [
-  'ByteMachine',
-  'ByteClient',
-  'Machine',
-  'DiskMachine',
-  'FastifySessionStore',
-  'KyselyDialect',
-  'PrismaAdapter',
-  'SessionStore',
-  'Telemetry',
-]
-
 /** Programs do not call the methods of these types. A guide describes each type instead. */
 const guides: Readonly<Record<string, string>> = {
   KeyvKontiki: 'adapters.md#caches-with-keyv',
@@ -71,41 +49,9 @@ const guides: Readonly<Record<string, string>> = {
   ReplicaTransport: 'raft.md#your-transport',
 }
 
-function isListed(one: Export): boolean {
-  if (!(one.symbol.flags & ts.SymbolFlags.Type) || isError(one) || isSettings(one)) return false
-  if (skipped.includes(one.name)) return false
-  return records.includes(one.name) || propertiesOf(typeOf(one)).some(isMethod)
-}
-
-/** Returns a call such as `put(key, value, settings?)`, and a link to its settings. */
-function callOf(name: string, signature: ts.SignatureDeclaration): string {
-  // A parameter `excess` only rejects further arguments, and `given` holds unchecked settings.
-  const parameters = signature.parameters.filter(({ name }) => name.getText() !== 'excess')
-  const names = parameters.map(({ name, dotDotDotToken, questionToken, initializer }) => {
-    const shown = ts.isIdentifier(name) && name.text !== 'given' ? name.text : 'settings'
-    return `${dotDotDotToken ? '...' : ''}${shown}${questionToken || initializer ? '?' : ''}`
-  })
-  const call = code(`${name}(${names.join(', ')})`)
-  const words = parameterTypesOf(signature)
-  const settings = exported.find((one) => isSettings(one) && words.includes(one.name))
-  return settings ? `[${call}](settings.md#${anchor(sectionOf(settings.name))})` : call
-}
-
-/** Returns a type as it is written in the source, unless it is too long for a table. */
-function shownType(node: ts.TypeNode | undefined): string {
-  const text = (node?.getText() ?? '').replace(/readonly /g, '').replace(/\s+/g, ' ')
-  if (text === '' || text === 'void' || text.length > 70) return ''
-  const words: string[] = text.match(/\w+/g) ?? []
-  const listed = exported.find((one) => words.includes(one.name) && isListed(one))
-  return listed ? `[${code(text)}](#${anchor(listed.name)})` : code(text)
-}
-
 function rowOf(section: string, name: string, symbol: ts.Symbol): string[] {
   const meaning = meaningOf(section, name, descriptionOf(symbol)[0] ?? '')
-  const [signature] = isMethod(symbol) ? signaturesOf(symbol) : []
-  const { type } = (signature ?? symbol.declarations?.[0] ?? {}) as { type?: ts.TypeNode }
-  const head = signature === undefined ? code(name) : callOf(name, signature)
-  return [[head, shownType(type)].filter(Boolean).join(': '), meaning]
+  return [memberText(symbol, 'api.md', name), meaning]
 }
 
 /** Describes each member in the first section that has it. Later sections refer to that one. */
@@ -183,5 +129,10 @@ function describeEntry(entry: string, homes: Map<unknown, string>): string[] {
 export function apiPage(): string {
   const homes = new Map<unknown, string>()
   const sections = [...entries.keys()].flatMap((one) => describeEntry(one, homes))
-  return page('API', [`Most programs need only ${usualLinks().join(', ')}.`, opening, ...sections])
+  return page('API', [
+    `Most programs need only ${usualLinks().join(', ')}.`,
+    opening,
+    ...sections,
+    htmlReference,
+  ])
 }

@@ -1,15 +1,15 @@
 /** Generates docs/reference/settings.md from the types of the settings and their doc comments. */
-import ts from 'typescript'
+import type ts from 'typescript'
 import { defaultClientOptions } from '../../../packages/kontiki/src/client/options.ts'
 import { raftDefaults } from '../../../packages/kontiki/src/library/options.ts'
 import { raftOptions } from '../../../packages/kontiki/src/raft/index.ts'
 import { serviceOptions, snapshotOptions } from '../../../packages/kontiki/src/replica/index.ts'
 import { meaningOf } from './explained.ts'
 import { anchor, code, page, table, withFirst } from './markdown.ts'
+import { isSettings, sectionOf, sectionsOfFunctions } from './sections.ts'
 import {
   checker,
   descriptionOf,
-  type Export,
   exported,
   isMethod,
   parameterTypesOf,
@@ -17,6 +17,7 @@ import {
   signaturesOf,
   typeOf,
 } from './sources.ts'
+import { typeText } from './type-text.ts'
 
 const opening = `This page lists the settings of the library. [Command line](command-line.md) has
 the flags of \`kontiki serve\`.
@@ -26,27 +27,6 @@ bytes. The settings of servers and clients also accept [strings](command-line.md
 such as \`'5s'\` and \`'64 MiB'\`. A setting that is \`undefined\` counts as omitted. A function
 that opens a server or a client throws an \`OptionError\` for an unknown setting, and so do
 the calls of a queue. Other calls ignore an unknown setting, with a warning.`
-
-/** The first sections, with their types. Any other type of settings is a section with its name. */
-const sectionsOfFunctions: Readonly<Record<string, readonly string[]>> = {
-  openStore: ['StoreSettings'],
-  connectStore: ['ConnectedStoreSettings'],
-  openServer: ['MachineServerSettings', 'ServerSettings', 'DiskServerSettings'],
-  openClient: ['MachineClientSettings', 'ClientSettings', 'DiskClientSettings'],
-  openReplica: ['ReplicaSettings'],
-  checkStorage: ['CheckStorageSettings'],
-  openAdmin: ['AdminSettings'],
-  openDatabase: ['DatabaseSettings', 'DatabaseDefinition'],
-  connectDatabase: ['DatabaseClientSettings'],
-  defineMachine: ['MachineDefinition'],
-  defineDiskMachine: ['DiskMachineDefinition'],
-  openCluster: [
-    'MachineClusterSettings',
-    'StoreClusterSettings',
-    'DatabaseClusterSettings',
-    'ClusterSettings',
-  ],
-}
 
 /** Most programs need only these settings of `openStore`, so they have a list of their own. */
 const usualSettings = ['dataDir', 'discover', 'secret', 'listen', 'machines', 'size', 'timeoutMs']
@@ -64,15 +44,6 @@ const groups: Readonly<Record<string, object>> = {
 const usualRaftOptions =
   /^(election|adaptive|campaigns|heartbeat|diskStall|lease|offer|command|uncommitted|reads|held)/
 
-export function isSettings({ name, symbol }: Export): boolean {
-  return /(Settings|Definition)$/.test(name) && !(symbol.flags & ts.SymbolFlags.Value)
-}
-
-/** Returns the heading of the section that has a type of settings. */
-export function sectionOf(type: string): string {
-  return Object.entries(sectionsOfFunctions).find(([, types]) => types.includes(type))?.[0] ?? type
-}
-
 function settingsOf(section: string): ts.Symbol[] {
   const types = exported.filter((one) => isSettings(one) && sectionOf(one.name) === section)
   const all = types.flatMap((one) => propertiesOf(typeOf(one)))
@@ -82,10 +53,15 @@ function settingsOf(section: string): ts.Symbol[] {
   })
 }
 
+/** Settings for which an overload of the function accepts more than their declared type. */
+const widerTypes: Readonly<Record<string, string>> = { 'openStore.thread': '`boolean | URL`' }
+
 function itemOf(section: string, setting: ts.Symbol): string {
   const text = meaningOf(section, setting.name, descriptionOf(setting).join(' '))
-  const more = setting.name in groups ? ` See [Tuning](#${setting.name}).` : ''
-  return `- ${code(setting.name)}: ${text}${more}`
+  const { name } = setting
+  if (name in groups) return `- ${code(name)}: ${text} See [Tuning](#${name}).`
+  const type = widerTypes[`${section}.${name}`] ?? typeText(setting, 'settings.md')
+  return `- ${code(name)} (${type}): ${text}`
 }
 
 /** Settings with the same name and comment are one setting, also in unrelated types. */

@@ -50,11 +50,14 @@ export function isPublic(symbol: ts.Symbol): boolean {
   })
 }
 
+function withoutAlias(named: ts.Symbol): ts.Symbol {
+  return named.flags & ts.SymbolFlags.Alias ? checker.getAliasedSymbol(named) : named
+}
+
 function exportsOf(entry: string, path: string): Export[] {
   const module = checker.getSymbolAtLocation(program.getSourceFile(path) as ts.SourceFile)
   return checker.getExportsOfModule(module as ts.Symbol).map((named) => {
-    const isAlias = named.flags & ts.SymbolFlags.Alias
-    return { name: named.name, entry, symbol: isAlias ? checker.getAliasedSymbol(named) : named }
+    return { name: named.name, entry, symbol: withoutAlias(named) }
   })
 }
 
@@ -91,6 +94,20 @@ export function signaturesOf(symbol: ts.Symbol): ts.SignatureDeclaration[] {
 /** Returns the identifiers in the types of a signature's parameters. */
 export function parameterTypesOf({ parameters }: ts.SignatureDeclaration): string[] {
   return parameters.flatMap(({ type }) => type?.getText().match(/\w+/g) ?? [])
+}
+
+/** Returns the named types of this repository that occur in a piece of code. */
+export function typesIn(node: ts.Node): ts.Symbol[] {
+  const found: ts.Symbol[] = []
+  const named = ts.isTypeReferenceNode(node) && checker.getSymbolAtLocation(node.typeName)
+  if (named) {
+    const type = withoutAlias(named)
+    if (!(type.flags & ts.SymbolFlags.TypeParameter) && isPublic(type)) found.push(type)
+  }
+  node.forEachChild((child) => {
+    found.push(...typesIn(child))
+  })
+  return found
 }
 
 /** Whether the export is a class of errors. */

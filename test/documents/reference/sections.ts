@@ -1,0 +1,89 @@
+/** Decides which page of the reference describes a type. */
+import ts from 'typescript'
+import { anchor } from './markdown.ts'
+import { type Export, exported, isError, isMethod, propertiesOf, typeOf } from './sources.ts'
+
+/** Programs often read the fields of these types. Other types without methods are in types.md. */
+const records = [
+  'HeldLock',
+  'Slot',
+  'Job',
+  'JobRun',
+  'StoreEntry',
+  'CommandContext',
+  'RunResult',
+  'ServerEvents',
+]
+
+/** Only Kontiki, another library or the compiler looks inside these types. */
+const skipped = [
+  'ActiveFeatures',
+  'ByteMachine',
+  'ByteClient',
+  'Machine',
+  'DiskMachine',
+  'FastifySessionStore',
+  'KyselyDialect',
+  'PrismaAdapter',
+  'RateLimitStore',
+  'SessionStore',
+  'Telemetry',
+  'WithoutPromises',
+]
+
+/** The first sections, with their types. Any other type of settings is a section with its name. */
+export const sectionsOfFunctions: Readonly<Record<string, readonly string[]>> = {
+  openStore: ['StoreSettings'],
+  connectStore: ['ConnectedStoreSettings'],
+  openServer: ['MachineServerSettings', 'ServerSettings', 'DiskServerSettings'],
+  openClient: ['MachineClientSettings', 'ClientSettings', 'DiskClientSettings'],
+  openReplica: ['ReplicaSettings'],
+  checkStorage: ['CheckStorageSettings'],
+  openAdmin: ['AdminSettings'],
+  openDatabase: ['DatabaseSettings', 'DatabaseDefinition'],
+  connectDatabase: ['DatabaseClientSettings'],
+  defineMachine: ['MachineDefinition'],
+  defineDiskMachine: ['DiskMachineDefinition'],
+  openCluster: [
+    'MachineClusterSettings',
+    'StoreClusterSettings',
+    'DatabaseClusterSettings',
+    'ClusterSettings',
+  ],
+}
+
+/** Types that a table of tuning options or a written page describes. */
+const elsewhere: Readonly<Record<string, string>> = {
+  RaftOptions: 'settings.md#raft',
+  ServiceOptions: 'settings.md#service',
+  SnapshotOptions: 'settings.md#snapshots',
+  ClientOptions: 'settings.md#client',
+  Notice: 'core.md',
+}
+
+export function isSettings({ name, symbol }: Export): boolean {
+  return /(Settings|Definition)$/.test(name) && !(symbol.flags & ts.SymbolFlags.Value)
+}
+
+/** Returns the heading of the section that has a type of settings. */
+export function sectionOf(type: string): string {
+  return Object.entries(sectionsOfFunctions).find(([, types]) => types.includes(type))?.[0] ?? type
+}
+
+/** Whether api.md has a section for the type. */
+export function isListed(one: Export): boolean {
+  if (!(one.symbol.flags & ts.SymbolFlags.Type) || isError(one) || isSettings(one)) return false
+  if (skipped.includes(one.name)) return false
+  return records.includes(one.name) || propertiesOf(typeOf(one)).some(isMethod)
+}
+
+/** Returns the page and section that describe a type; null if programs only pass it on. */
+export function placeOf(type: ts.Symbol): string | null {
+  const one = exported.find(({ symbol }) => symbol === type)
+  const { name } = one ?? type
+  if (skipped.includes(name)) return null
+  if (one && isError(one)) return 'errors.md'
+  if (one && isSettings(one)) return `settings.md#${anchor(sectionOf(name))}`
+  if (one && isListed(one)) return `api.md#${anchor(name)}`
+  return elsewhere[name] ?? `types.md#${anchor(name)}`
+}
