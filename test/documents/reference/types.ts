@@ -60,9 +60,10 @@ function describe(type: ts.Symbol, name: string): string[] {
   const head = name + typeParametersText(declaration)
   const entry = exported.find(({ symbol }) => symbol === type)?.entry
   const origin = entry ? `${code(entry)} exports ${code(head)}.` : ''
-  const body = ts.isTypeAliasDeclaration(declaration) && !ts.isTypeLiteralNode(declaration.type)
-    ? describeAlias(declaration, head)
-    : [table(['field', 'type', 'meaning'], rowsOf(checker.getDeclaredTypeOfSymbol(type)))]
+  const body =
+    ts.isTypeAliasDeclaration(declaration) && !ts.isTypeLiteralNode(declaration.type)
+      ? describeAlias(declaration, head)
+      : [table(['field', 'type', 'meaning'], rowsOf(checker.getDeclaredTypeOfSymbol(type)))]
   return [`## ${name}`, [...descriptionOf(type), origin].join(' ').trim(), ...body]
 }
 
