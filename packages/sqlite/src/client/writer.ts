@@ -5,6 +5,7 @@
  */
 import type { OperationSettings } from 'kontiki'
 import type { Deadline } from 'kontiki/internal/library'
+import { bindAsyncContext } from 'kontiki/internal/library'
 import type { Step } from '../engine/commands.ts'
 import { encodeEarlyWrite } from '../engine/early-write.ts'
 import { uncertainMs } from '../engine/needs-trial.ts'
@@ -160,7 +161,11 @@ export class Writer {
     const attempt = usesLock ? null : this.#propose(write, false)
     if (attempt !== null) this.#lockClient.lastAttempt = attempt
     const result = attempt && (await attempt)
-    return result ?? this.#lockClient.sendWithLock(write, () => this.#propose(write, true))
+    if (result !== null) return result
+    const propose = () => this.#propose(write, true)
+    // Writes that wait together are sent together, but each request belongs to its own trace.
+    const inOwnTrace = this.#route.reporter ? bindAsyncContext(propose) : propose
+    return this.#lockClient.sendWithLock(write, inOwnTrace)
   }
 
   /** Runs a long migration under the write lock, so that other writes wait outside of the log. */
