@@ -54,6 +54,12 @@ export function serveCommand(): Command {
       const { applyConfigFile } = await import('../cli/config-file.ts')
       applyConfigFile(command, config)
     }
+    if (['discover', 'id', 'servers'].every((name) => command.getOptionValue(name) === undefined)) {
+      command.error(
+        "error: required option '--id <name>' not specified; a server needs either --id and " +
+          '--servers, or --discover and a secret (KONTIKI_DISCOVER and KONTIKI_SECRET)',
+      )
+    }
     if (command.getOptionValue('discover') === undefined) return
     // `--id` and `--servers` are required only without discovery.
     for (const name of ['id', 'servers']) {

@@ -211,6 +211,7 @@ describe('bad input is one line and status 1:', () => {
 describe('wrong usage is status 2:', () => {
   test.each<[readonly string[], string]>([
     [[], "required option '--id <name>' not specified"],
+    [[], 'a server needs either --id and --servers, or --discover and a secret'],
     [['--idd', 'a'], "unknown option '--idd' (Did you mean --id?)"],
     [['--id', 'a'], "required option '--servers <list>' not specified"],
     [['--id', 'a', '--servers', 'a=x:1'], "required option '--data-dir <dir>' not specified"],
