@@ -1,5 +1,6 @@
 # Servers that find each other on one machine. See docs/guide/deploying.md.
-# KONTIKI_SECRET=... docker compose -f deploy/compose.yaml up --wait
+# Create the secret once, and keep it: export KONTIKI_SECRET=$(openssl rand -hex 32)
+# Then run: docker compose -f deploy/compose.yaml up --wait
 services:
   kontiki:
     build: { context: .., dockerfile: deploy/Dockerfile }
@@ -7,7 +8,7 @@ services:
     # A voter waits up to 20 seconds for a learner to take over its vote.
     stop_grace_period: 30s
     deploy: { replicas: 3 }
-    # With /readyz, `up --wait` ends when the cluster serves and would survive the loss of a server.
+    # With /readyz, `up --wait` ends when the cluster serves.
     healthcheck:
       test: [CMD, node, -e, "fetch('http://127.0.0.1:2381/readyz').then(({ ok }) => process.exit(ok ? 0 : 1))"]
       interval: 5s
@@ -16,4 +17,7 @@ services:
     environment:
       # Docker's name server has the addresses of all containers of a service.
       KONTIKI_DISCOVER: dns://kontiki:5001
-      KONTIKI_SECRET: ${KONTIKI_SECRET:?make one with openssl rand -hex 32}
+      # After this time, a restarted majority becomes ready without the voter that is down.
+      KONTIKI_MISSING_VOTER: 60s
+      # Keep this value under 32 characters, so that it is refused if a tool does not expand it.
+      KONTIKI_SECRET: ${KONTIKI_SECRET:?required}
