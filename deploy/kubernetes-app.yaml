@@ -27,16 +27,77 @@ spec:
   selector:
     matchLabels: { app: app }
 ---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  name: app-backups
+spec:
+  accessModes: [ReadWriteOnce]
+  resources:
+    # Room for eight backups: the seven that are kept, and the next one.
+    requests: { storage: 32Gi }
+---
+# The nightly backup. See docs/operations/backup.md.
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  name: app-backup
+spec:
+  schedule: "0 3 * * *"
+  concurrencyPolicy: Forbid
+  jobTemplate:
+    spec:
+      # A job that hangs would prevent all later backups.
+      activeDeadlineSeconds: 7200
+      # This pod must not have the labels of the StatefulSet, because it is not a member.
+      template:
+        spec:
+          restartPolicy: Never
+          automountServiceAccountToken: false
+          enableServiceLinks: false
+          securityContext:
+            runAsNonRoot: true
+            fsGroup: 1000
+            fsGroupChangePolicy: OnRootMismatch
+            seccompProfile: { type: RuntimeDefault }
+          containers:
+            - name: backup
+              # The same image as in the StatefulSet.
+              image: registry.example.com/app:1
+              # Old backups are deleted only after the new one is complete.
+              command:
+                - sh
+                - -ec
+                - |
+                  rm -f /backups/*.part
+                  node_modules/.bin/kontiki backup "/backups/$(date -u +%Y-%m-%dT%H%M%SZ).backup"
+                  ls -r /backups/*Z.backup | tail -n +8 | xargs rm -f
+              env:
+                - name: KONTIKI_DISCOVER
+                  value: dns://app-members:7101
+                - name: KONTIKI_SECRET
+                  valueFrom: { secretKeyRef: { name: app, key: KONTIKI_SECRET } }
+              resources:
+                requests: { cpu: 100m, memory: 256Mi }
+              securityContext:
+                allowPrivilegeEscalation: false
+                readOnlyRootFilesystem: true
+                capabilities: { drop: [ALL] }
+              volumeMounts:
+                - { name: backups, mountPath: /backups }
+          volumes:
+            - { name: backups, persistentVolumeClaim: { claimName: app-backups } }
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: app
 spec:
   serviceName: app-members
-  replicas: 3
+  # Three pods vote. The fourth keeps the majority if an update stops a pod while another is down.
+  # To run three pods, or to survive the loss of any zone, see "How many pods" in the guide.
+  replicas: 4
   # An instance alone never becomes ready, so OrderedReady would never start the second pod.
-  # Before an update, read "Rolling updates" in docs/guide/deploying.md: without the feature gate
-  # MaxUnavailableStatefulSet, Kubernetes stops a pod even while another pod is down.
   podManagementPolicy: Parallel
   selector:
     matchLabels: { app: app }
@@ -46,18 +107,35 @@ spec:
     spec:
       # The program finishes its requests, and then store.close() can take 20 seconds.
       terminationGracePeriodSeconds: 60
-      securityContext: { runAsNonRoot: true, fsGroup: 1000, fsGroupChangePolicy: OnRootMismatch }
+      automountServiceAccountToken: false
+      securityContext:
+        runAsNonRoot: true
+        fsGroup: 1000
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: { type: RuntimeDefault }
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
                 matchLabels: { app: app }
+      # A preference, so that the pods also start in a cluster without zones.
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: { app: app }
       containers:
         - name: app
           image: registry.example.com/app:1
-          env: [{ name: DISCOVER, value: "dns://app-members:7101" }]
-          # KONTIKI_SECRET, and the program's own variables.
+          env:
+            - name: DISCOVER
+              value: dns://app-members:7101
+            # Named here, so that no container starts if the Secret lacks this key.
+            - name: KONTIKI_SECRET
+              valueFrom: { secretKeyRef: { name: app, key: KONTIKI_SECRET } }
+          # The program's own variables.
           envFrom: [{ secretRef: { name: app } }]
           ports: [{ name: http, containerPort: 3000 }]
           # The program listens after store.ready(), so a failing migration stops the deploy here.
@@ -75,7 +153,18 @@ spec:
             httpGet: { path: /ready, port: http }
             periodSeconds: 2
             failureThreshold: 2
-          volumeMounts: [{ name: data, mountPath: /app/data }]
+          # Adjust these to your program. A limit for the CPU would cause pauses.
+          resources:
+            requests: { cpu: 500m, memory: 512Mi }
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
+          volumeMounts:
+            - { name: data, mountPath: /app/data }
+            - { name: tmp, mountPath: /tmp }
+      volumes:
+        - { name: tmp, emptyDir: {} }
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -1,4 +1,5 @@
 # Servers that find each other, and replace lost members. See docs/guide/deploying.md.
+# etcd's API listens only on each pod's loopback address. For etcd clients, use kubernetes.yaml.
 apiVersion: v1
 kind: Service
 metadata:
@@ -22,17 +23,77 @@ spec:
   selector:
     matchLabels: { app.kubernetes.io/name: kontiki }
 ---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  name: kontiki-backups
+spec:
+  accessModes: [ReadWriteOnce]
+  resources:
+    # Room for eight backups: the seven that are kept, and the next one.
+    requests: { storage: 32Gi }
+---
+# The nightly backup. See docs/operations/backup.md.
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  name: kontiki-backup
+spec:
+  schedule: "0 3 * * *"
+  concurrencyPolicy: Forbid
+  jobTemplate:
+    spec:
+      # A job that hangs would prevent all later backups.
+      activeDeadlineSeconds: 7200
+      # This pod must not have the labels of the StatefulSet, because it is not a member.
+      template:
+        spec:
+          restartPolicy: Never
+          automountServiceAccountToken: false
+          enableServiceLinks: false
+          securityContext:
+            runAsNonRoot: true
+            fsGroup: 1000
+            fsGroupChangePolicy: OnRootMismatch
+            seccompProfile: { type: RuntimeDefault }
+          containers:
+            - name: backup
+              # The same image as in the StatefulSet.
+              image: registry.example.com/kontiki:1
+              # Old backups are deleted only after the new one is complete.
+              command:
+                - sh
+                - -ec
+                - |
+                  rm -f /backups/*.part
+                  kontiki backup "/backups/$(date -u +%Y-%m-%dT%H%M%SZ).backup"
+                  ls -r /backups/*Z.backup | tail -n +8 | xargs rm -f
+              env:
+                - name: KONTIKI_DISCOVER
+                  value: dns://kontiki:5001
+                - name: KONTIKI_SECRET
+                  valueFrom: { secretKeyRef: { name: kontiki, key: secret } }
+              resources:
+                requests: { cpu: 100m, memory: 256Mi }
+              securityContext:
+                allowPrivilegeEscalation: false
+                readOnlyRootFilesystem: true
+                capabilities: { drop: [ALL] }
+              volumeMounts:
+                - { name: backups, mountPath: /backups }
+          volumes:
+            - { name: backups, persistentVolumeClaim: { claimName: kontiki-backups } }
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: kontiki
 spec:
   serviceName: kontiki
-  # Any number from 3. Three pods vote, and the others are ready to replace them.
-  replicas: 3
+  # Three pods vote. The fourth keeps the majority if an update stops a pod while another is down.
+  # To run three pods, or to survive the loss of any zone, see "How many pods" in the guide.
+  replicas: 4
   # A server alone never becomes ready, so OrderedReady would never start the second pod.
-  # Before an update, read "Rolling updates" in docs/guide/deploying.md: without the feature gate
-  # MaxUnavailableStatefulSet, Kubernetes stops a pod even while another pod is down.
   podManagementPolicy: Parallel
   selector:
     matchLabels: { app.kubernetes.io/name: kontiki }
@@ -54,6 +115,13 @@ spec:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
                 matchLabels: { app.kubernetes.io/name: kontiki }
+      # A preference, so that the pods also start in a cluster without zones.
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: { app.kubernetes.io/name: kontiki }
       containers:
         - name: kontiki
           # Replace it by your build of the Dockerfile.
@@ -64,6 +132,9 @@ spec:
               value: dns://kontiki:5001
             - name: KONTIKI_SECRET
               valueFrom: { secretKeyRef: { name: kontiki, key: secret } }
+            # After this time, a restarted majority becomes ready without the voter that is down.
+            - name: KONTIKI_MISSING_VOTER
+              value: 60s
           ports:
             - { name: kontiki, containerPort: 5001 }
             - { name: metrics, containerPort: 2381 }

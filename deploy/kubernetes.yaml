@@ -38,6 +38,69 @@ spec:
         - namespaceSelector:
             matchLabels: { kubernetes.io/metadata.name: monitoring }
 ---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  name: kontiki-backups
+spec:
+  accessModes: [ReadWriteOnce]
+  resources:
+    # Room for eight backups: the seven that are kept, and the next one.
+    requests: { storage: 32Gi }
+---
+# The nightly backup. See docs/operations/backup.md.
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  name: kontiki-backup
+spec:
+  schedule: "0 3 * * *"
+  concurrencyPolicy: Forbid
+  jobTemplate:
+    spec:
+      # A job that hangs would prevent all later backups.
+      activeDeadlineSeconds: 7200
+      # This pod must not have the labels of the StatefulSet, because it is not a member.
+      template:
+        spec:
+          restartPolicy: Never
+          automountServiceAccountToken: false
+          enableServiceLinks: false
+          securityContext:
+            runAsNonRoot: true
+            fsGroup: 1000
+            fsGroupChangePolicy: OnRootMismatch
+            seccompProfile: { type: RuntimeDefault }
+          containers:
+            - name: backup
+              # The same image as in the StatefulSet.
+              image: registry.example.com/kontiki:1
+              # Old backups are deleted only after the new one is complete.
+              command:
+                - sh
+                - -ec
+                - |
+                  rm -f /backups/*.part
+                  kontiki backup "/backups/$(date -u +%Y-%m-%dT%H%M%SZ).backup"
+                  ls -r /backups/*Z.backup | tail -n +8 | xargs rm -f
+              env:
+                - name: KONTIKI_DISCOVER
+                  value: dns://kontiki:5001
+                - name: KONTIKI_TLS
+                  value: /etc/kontiki/tls
+              resources:
+                requests: { cpu: 100m, memory: 256Mi }
+              securityContext:
+                allowPrivilegeEscalation: false
+                readOnlyRootFilesystem: true
+                capabilities: { drop: [ALL] }
+              volumeMounts:
+                - { name: backups, mountPath: /backups }
+                - { name: tls, mountPath: /etc/kontiki/tls, readOnly: true }
+          volumes:
+            - { name: backups, persistentVolumeClaim: { claimName: kontiki-backups } }
+            - { name: tls, secret: { secretName: kontiki-backup } }
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -47,8 +110,8 @@ spec:
   # Changing this number does not change the members of the cluster.
   replicas: 3
   # A server alone never becomes ready, so OrderedReady would never start the second pod.
-  # Before an update, read "Rolling updates" in docs/guide/deploying.md: without the feature gate
-  # MaxUnavailableStatefulSet, Kubernetes stops a pod even while another pod is down.
+  # Kubernetes can stop a pod for an update even while another pod is down. Before an update,
+  # read "Updating three pods" in docs/guide/deploying.md.
   podManagementPolicy: Parallel
   minReadySeconds: 5
   selector:
@@ -71,6 +134,13 @@ spec:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
                 matchLabels: { app.kubernetes.io/name: kontiki }
+      # A preference, so that the pods also start in a cluster without zones.
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: { app.kubernetes.io/name: kontiki }
       containers:
         - name: kontiki
           # Replace it by your build of the Dockerfile.

@@ -23,6 +23,7 @@ test('a pod that loses its volume is replaced', async ({ skip }) => {
   expect(container.env).toMatchObject([
     { name: 'KONTIKI_DISCOVER', value: environment.KONTIKI_DISCOVER },
     { name: 'KONTIKI_SECRET' },
+    { name: 'KONTIKI_MISSING_VOTER' },
   ])
   const workplace = openWorkplace()
   const names = await startNameServer()

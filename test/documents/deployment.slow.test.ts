@@ -248,14 +248,15 @@ test('Kubernetes accepts the manifest, under its strictest rules for pods', asyn
   await startKubernetes(machine)
   symlinkSync(join(root, 'deploy'), join(workplace.folder, 'deploy'))
   const output = await machine.run(found(guide, /^(for pod [^`]*)/m))
-  expect(output.match(/ created$/gm)).toHaveLength(8)
+  expect(output.match(/ created$/gm)).toHaveLength(11)
   expect(output).not.toContain('PodSecurity')
   const file = 'deploy/kubernetes-discovery.yaml'
   const apply = `kubectl create --dry-run=server -n kube-public -f ${file}`
   const strict = 'kubectl label namespace kube-public pod-security.kubernetes.io/warn=restricted'
   const withDiscovery = await machine.run(`${strict}; ${apply}`)
-  expect(withDiscovery.match(/ created /g)).toHaveLength(3)
+  expect(withDiscovery.match(/ created /g)).toHaveLength(5)
   expect(withDiscovery).not.toContain('PodSecurity')
   const app = await machine.run('kubectl create --dry-run=server -f deploy/kubernetes-app.yaml')
-  expect(app.match(/ created /g)).toHaveLength(4)
+  expect(app.match(/ created /g)).toHaveLength(6)
+  expect(app).not.toContain('PodSecurity')
 })
