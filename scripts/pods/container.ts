@@ -1,0 +1,120 @@
+/** Stands in for the container runtime: runs an image as process 1 of namespaces of its own. */
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import type { Program } from '@kontiki/testing/internal/process'
+import { quote, shell, start } from './commands.ts'
+import { expand, type Variables, variablesOf } from './environment.ts'
+import type { Folders } from './folders.ts'
+import { type Image, imageFor } from './images.ts'
+import { bridgeAddress, type PodNetwork } from './network.ts'
+import type { ContainerSpec, Pod } from './objects.ts'
+import { prepareVolume } from './volumes.ts'
+
+/** What the containers of a pod share. */
+export interface PodContext {
+  readonly pod: Pod
+  readonly network: PodNetwork
+  readonly folders: Folders
+  readonly logFile: string
+}
+
+function writeNameFiles(folder: string, { pod, network }: PodContext): void {
+  const { name, namespace } = pod.metadata
+  const domain = `${namespace}.svc.cluster.local`
+  const fullName = pod.spec.subdomain ? `${name}.${pod.spec.subdomain}.${domain}` : ''
+  const hosts = `127.0.0.1 localhost\n${network.address} ${fullName} ${name}\n`
+  const search = `search ${domain} svc.cluster.local cluster.local`
+  const resolver = `${search}\nnameserver ${bridgeAddress}\noptions ndots:5\n`
+  writeFileSync(join(folder, 'hosts'), hosts)
+  writeFileSync(join(folder, 'resolv.conf'), resolver)
+}
+
+/** Returns the commands that assemble the container's files in the folder `root`. */
+async function mountCommands(
+  { pod, folders }: PodContext,
+  spec: ContainerSpec,
+  image: Image,
+): Promise<string[]> {
+  const commands = [
+    'mkdir upper work root',
+    `mount -t overlay -o lowerdir=${image.root},upperdir=upper,workdir=work,volatile none root`,
+    'mount --mkdir -t proc none root/proc',
+    'cp --remove-destination hosts resolv.conf root/etc',
+  ]
+  for (const device of ['/dev/null', '/dev/urandom']) {
+    commands.push(`touch root${device}`, `mount --bind ${device} root${device}`)
+  }
+  for (const { name, mountPath, readOnly } of spec.volumeMounts ?? []) {
+    const paths = quote(await prepareVolume(pod, name, folders), `root${mountPath}`)
+    commands.push(`mount --mkdir --bind -o ${readOnly ? 'ro' : 'rw'} ${paths}`)
+  }
+  if (spec.securityContext?.readOnlyRootFilesystem) commands.push('mount -o remount,bind,ro root')
+  return commands
+}
+
+/** Returns the words that run a command as the image's user, without capabilities. */
+function asUser(pod: Pod, image: Image, variables: Variables): string {
+  const [user = '', group = '0'] = image.User.split(':')
+  if (!(Number(user) > 0)) throw new Error('runAsNonRoot needs an image with a numeric user')
+  const groups = pod.spec.securityContext?.fsGroup ?? group
+  return quote(
+    ...['/usr/bin/setpriv', `--reuid=${user}`, `--regid=${group}`, `--groups=${groups}`],
+    ...['--bounding-set=-all', '--no-new-privs', '--pdeathsig=keep'],
+    ...['env', '--ignore-environment', `--chdir=${image.WorkingDir || '/'}`, 'HOME=/home/node'],
+    ...image.Env,
+    ...[...variables].map(([name, value]) => `${name}=${value}`),
+  )
+}
+
+export async function startContainer(context: PodContext, spec: ContainerSpec): Promise<Program> {
+  const { pod, network, folders, logFile } = context
+  const { name, namespace } = pod.metadata
+  const image = imageFor(spec.image, folders)
+  const variables = await variablesOf(pod, spec)
+  const user = asUser(pod, image, variables)
+  const entrypoint = spec.command ?? image.Entrypoint ?? []
+  const args = spec.args ?? (spec.command ? [] : (image.Cmd ?? []))
+  const command = [...entrypoint, ...args].map((word) => expand(word, variables))
+  const script = [
+    `hostname ${name}`,
+    ...(await mountCommands(context, spec, image)),
+    `exec chroot root sh -c 'echo entered the image; exec "$@"' sh ${user} ${quote(...command)}`,
+  ]
+  const cwd = mkdtempSync(join(folders.scratch, 'container-'))
+  writeNameFiles(cwd, context)
+  const namespaces = [
+    ...['nsenter', `--net=/run/netns/${network.name}`],
+    ...['unshare', '--mount', '--pid', '--uts', '--ipc', '--kill-child'],
+  ]
+  const program = start([...namespaces, 'sh', '-ec', script.join('\n')], { cwd, logFile, name })
+  // Before this line, `kubectl exec` would run among the files of the host.
+  await program.shows(/entered the image/)
+  const entry = join(folders.scratch, `enter.${namespace}.${name}.${spec.name}`)
+  const target = `"$(pgrep --parent ${program.child.pid})"`
+  writeFileSync(entry, `exec nsenter --target ${target} -m -n -p -u -i --root ${user} "$@"`)
+  void program.ended.then(() => rmSync(entry))
+  return program
+}
+
+/** Sends SIGTERM to the container's process 1, and kills the container after the grace period. */
+export async function stopContainer(container: Program, graceSeconds: number): Promise<void> {
+  await shell(`for pid in $(pgrep --parent ${container.child.pid}); do kill $pid || true; done`)
+  await container.end(graceSeconds * 1000)
+}
+
+/** Returns a script in place of `kubectl`, whose `exec` enters the container without a kubelet. */
+export function kubectlScript({ programs, scratch }: Folders, namespace: string): string {
+  return `#!/bin/bash
+    [ "$1" = exec ] || exec ${programs}/bin/kubectl "$@"
+    container='*'
+    while shift && [ "$1" != -- ]; do
+      case $1 in
+        -i) has_input=true ;;
+        -c) shift; container=$1 ;;
+        *) pod=$(basename "$1") ;;
+      esac
+    done
+    shift
+    [ "$has_input" ] || exec </dev/null
+    exec sh ${scratch}/enter.${namespace}.$pod.$container "$@"`
+}
