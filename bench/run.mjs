@@ -26,6 +26,7 @@ const benchmarks = {
   etcd: './dist/etcd.js',
   redis: './dist/redis.js',
   queue: './dist/queue.js',
+  broadcast: './dist/broadcast.js',
   course: './course.mjs',
   store: './store.mjs',
   counts: './counts.mjs',
@@ -48,7 +49,7 @@ const usage = `usage: npm run bench -- [${Object.keys(benchmarks).join('|')}]...
   --rounds N           runs of each benchmark, in turn, whose medians are printed (3; service: 1);
                        failover, size and stalls run once
   --seconds S          duration of each measurement (3, after a second of warm-up;
-                       etcd, queue: 2; redis: 1.5; service: 7)
+                       etcd, queue: 2; redis: 1.5; broadcast: 2.5; service: 7)
   --kinds LIST         requests of stalls, workloads of etcd, redis, queue and sqlite,
                        steps of size, or events of service --minutes
   --rate N             service: offer N requests a second, and do not search for the highest rate
@@ -56,7 +57,8 @@ const usage = `usage: npm run bench -- [${Object.keys(benchmarks).join('|')}]...
   --sizes LIST         size: GiB of keys and values in a store (0.4,4)
   --values LIST        size: bytes of a value (500,5000)
   --systems LIST       the systems that a comparison measures (kontiki,etcd,redis,postgres)
-  --delay MS           etcd, redis, queue, sqlite, service: the one-way delay between two hosts (0)
+  --delay MS           etcd, redis, queue, broadcast, sqlite, service: the one-way delay
+                       between two hosts (0)
   --tls                etcd: TLS with certificates on all connections
   --warm               no effect: etcd measures new and warm servers
   --node FILE          etcd: the binary of Node for Kontiki (this one)
@@ -166,7 +168,7 @@ if (settings.baseline && !existsSync(join(settings.baseline, 'packages/kontiki/d
   fail(`--baseline must be a built clone; ${values.baseline} is not`)
 }
 for (const name of settings.delayMs > 0 ? names : []) {
-  if (!['etcd', 'redis', 'queue', 'sqlite', 'service'].includes(name))
+  if (!['etcd', 'redis', 'queue', 'broadcast', 'sqlite', 'service'].includes(name))
     fail(`${name} takes no --delay`)
 }
 for (const system of settings.systems) {
