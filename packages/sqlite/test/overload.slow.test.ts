@@ -83,6 +83,24 @@ describe.each([
     }
   })
 
+  test('recovers from an overload, although loops keep the queue from emptying', async () => {
+    const { clock, calls } = open(workMs)
+    const failedAt: number[] = []
+    const call = () => calls[kind]().catch(() => failedAt.push(clock.now()))
+    const loop = async (): Promise<void> => {
+      while (clock.now() < 60_000) await call()
+    }
+    // Alone, these loops wait for two seconds.
+    const loops = Array.from({ length: 2 * perSecond }, loop)
+    while (clock.now() < 10_000) {
+      void call()
+      await clock.sleep(1000 / perSecond / 2)
+    }
+    await Promise.all(loops)
+    expect(failedAt.length).toBeGreaterThan(0)
+    expect(Math.max(...failedAt)).toBeLessThan(30_000)
+  })
+
   test('succeeds in a burst that needs most of the timeout', async () => {
     const { clock, calls } = open(workMs)
     await calls[kind]()

@@ -1,13 +1,19 @@
 /**
  * Limits how many queries or trials run at once. Further jobs wait in the order of their arrival.
  * In a lasting overload, each job would then begin just before its deadline, and be killed. So once
- * that has happened, the job with the most time left goes first, until none waits any more. A burst
- * that fits into its timeout keeps its order, and loses nothing.
+ * that has happened, the job with the most time left goes first for a while. A burst that fits into
+ * its timeout keeps its order, and loses nothing.
  */
 import { type CallClock, warnOnce } from 'kontiki/internal/library'
 
 /** This many jobs that have begun too late show an overload. */
 const lateStartsMin = 3
+
+/**
+ * A late start counts for twice the job's time in the queue, and at least for this long. Loops can
+ * keep the queue from emptying after an overload, and their oldest jobs would starve for good.
+ */
+const lateStartMemoryMsMin = 10_000
 
 /** Explains the timeout of a job that has mostly waited. */
 export const overloadText: string =
@@ -37,8 +43,8 @@ export class AdmissionQueue {
   readonly #clock: CallClock
   readonly #running = new Set<Job>()
   readonly #waiting = new Set<Job>()
-  /** The number of jobs that have begun too late since the queue was last empty. */
-  #lateStarts = 0
+  /** For the last jobs that have begun too late: the time until which each one counts. */
+  #lateStarts: number[] = []
 
   constructor(runningMax: number, clock: CallClock) {
     this.#runningMax = runningMax
@@ -60,11 +66,21 @@ export class AdmissionQueue {
     const hasMostlyWaited = (): boolean => job.beganAt - joinedAt > this.#clock.now() - job.beganAt
     const giveUp = (): void => {
       if (this.#waiting.delete(job)) job.wake()
-      else if (hasMostlyWaited() && ++this.#lateStarts === lateStartsMin) {
-        warnOnce('KONTIKI_OVERLOADED', overloadText)
-      }
+      else if (hasMostlyWaited()) this.#recordLateStart(joinedAt)
     }
     return { ready, hasMostlyWaited, giveUp, leave: () => this.#leave(job) }
+  }
+
+  get #isOverloaded(): boolean {
+    const now = this.#clock.now()
+    return this.#lateStarts.filter((until) => now < until).length === lateStartsMin
+  }
+
+  #recordLateStart(joinedAt: number): void {
+    const now = this.#clock.now()
+    this.#lateStarts.push(now + Math.max(2 * (now - joinedAt), lateStartMemoryMsMin))
+    if (this.#lateStarts.length > lateStartsMin) this.#lateStarts.shift()
+    if (this.#isOverloaded) warnOnce('KONTIKI_OVERLOADED', overloadText)
   }
 
   #begin(job: Job, now: number): void {
@@ -77,13 +93,13 @@ export class AdmissionQueue {
   #leave(job: Job): void {
     if (!this.#running.delete(job)) return
     const next = this.#nextJob()
-    if (next === undefined) this.#lateStarts = 0
+    if (next === undefined) this.#lateStarts = []
     else this.#begin(next, this.#clock.now())
   }
 
   #nextJob(): Job | undefined {
     let [next] = this.#waiting
-    if (next === undefined || this.#lateStarts < lateStartsMin) return next
+    if (next === undefined || !this.#isOverloaded) return next
     for (const job of this.#waiting) if (job.deadline > next.deadline) next = job
     return next
   }
