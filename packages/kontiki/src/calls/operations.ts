@@ -175,7 +175,11 @@ export class PortableOperations<Command, Query, Result, Answer> {
       checkSwitch('session', session)
       if (timeoutMs !== undefined) checkTime('timeoutMs', timeoutMs)
       const isUrgent = settings === urgentSettings
-      const options = timeoutMs === undefined ? { session, isUrgent } : { session, timeoutMs }
+      const hasSignal = signal !== undefined
+      const options =
+        timeoutMs === undefined
+          ? { session, hasSignal, isUrgent }
+          : { session, hasSignal, timeoutMs }
       const start = (done: (result: RequestResult) => void): Cancel => {
         return this.#core.request(bytes, options, done)
       }

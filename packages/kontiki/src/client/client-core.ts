@@ -62,6 +62,8 @@ export interface RequestOptions extends OperationOptions {
   readonly session?: boolean
   /** @internal Sends the command ahead of those that wait for the congestion window. */
   readonly isUrgent?: boolean
+  /** @internal The caller has a signal, and so may give up before the timeout. */
+  readonly hasSignal?: boolean
 }
 
 export interface QueryOptions extends OperationOptions {
@@ -182,6 +184,7 @@ export class ClientCore implements OperationOwner {
       done,
     )
     operation.isUrgent = options.isUrgent === true
+    operation.hasSignal = options.hasSignal === true
     return this.#begin(operation)
   }
 

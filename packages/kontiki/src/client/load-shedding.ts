@@ -54,9 +54,9 @@ export class LoadShedding {
   }
 
   /** Returns the time at which the caller of a command will probably give up. */
-  deadlineOf({ startedAt, deadline }: ClientOperation, now: Milliseconds): Milliseconds {
+  deadlineOf({ startedAt, deadline, hasSignal }: ClientOperation, now: Milliseconds): Milliseconds {
     const abortAt = startedAt + this.#abortAgeMs
-    return abortAt > now ? Math.min(abortAt, deadline) : deadline
+    return hasSignal && abortAt > now ? Math.min(abortAt, deadline) : deadline
   }
 
   /** Sheds a command that would be answered too late, if the newest one could still succeed. */
@@ -66,6 +66,8 @@ export class LoadShedding {
     latencyMs: Milliseconds,
     now: Milliseconds,
   ): boolean {
+    // Its signal may never abort, and a shed command without a timeout would then wait forever.
+    if (command.deadline === Number.POSITIVE_INFINITY) return false
     const neededMs = (this.#isActive ? latencyMargin : hopelessShare) * latencyMs
     const leftMs = this.deadlineOf(command, now) - now
     const newestLeftMs = this.deadlineOf(newest, now) - now

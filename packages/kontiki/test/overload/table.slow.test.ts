@@ -236,3 +236,26 @@ test('a disk with slow syncs is no overload, because one sync covers many comman
   await load.arrive(500, burstMs)
   expect(failuresOf(await load.results())).toEqual([])
 })
+
+test.each([
+  ['a long timeout', { timeoutMs: 30_000 }],
+  ['no timeout', { timeoutMs: Infinity }],
+  ['no timeout and a signal', { timeoutMs: Infinity, signal: new AbortController().signal }],
+])('a patient call with %s succeeds beside callers that give up', async (_name, settings) => {
+  const patientCalls = { begun: 0, succeeded: 0 }
+  const call = async ({ machines }: Instance, id: number) => {
+    if (id % 10 === 0) {
+      patientCalls.begun += 1
+      await machines.work.commands.run({ ms: 20, id }, settings)
+      patientCalls.succeeded += 1
+      return
+    }
+    const caller = new AbortController()
+    load.cluster.world.later(1000, () => caller.abort())
+    await machines.work.commands.run({ ms: 20, id }, { signal: caller.signal })
+  }
+  const load = await startLoad({ call })
+  await load.arrive(100, burstMs / 2)
+  await load.cluster.world.sleep(timeoutMs)
+  expect(patientCalls.succeeded).toBe(patientCalls.begun)
+})
