@@ -15,6 +15,7 @@ import { StoreError } from '../connection/errors.ts'
 import { Keyspace } from '../keys/keyspace.ts'
 import { encodeBatch, keyTtlMs, messageId } from './layout.ts'
 import { MessageSpace } from './space.ts'
+import { StallDiagnosis } from './stall.ts'
 
 const messageBytesMax = 1024 * 1024
 
@@ -63,8 +64,7 @@ export class Outbox {
   #pendingCount = 0
   #pendingBytes = 0
   #sending: Promise<void> | null = null
-  /** The timeout of the last read, which names the servers' problems. Null after an answer. */
-  #outage: KontikiError | null = null
+  #stall: StallDiagnosis | null = null
 
   constructor(connection: StoreConnection) {
     this.#connection = connection
@@ -106,14 +106,14 @@ export class Outbox {
     // The calls that are made together with the first one share its round.
     await null
     while (this.#waiting.size > 0) {
+      this.#stall = new StallDiagnosis(this.#connection)
       try {
         await this.#space.refresh(this.#estimateRoundBytes())
-        this.#outage = null
         await Promise.all(this.#takeRound().map((write) => this.#send(write)))
       } catch (error) {
-        if (error instanceof KontikiError && error.code === 'TIMEOUT') this.#outage = error
-        else this.#rejectWaiting(error)
+        this.#rejectWaiting(error)
       }
+      this.#stall.cancel()
     }
     this.#sending = null
   }
@@ -185,8 +185,9 @@ export class Outbox {
     const isSent = message.state === 'sent'
     const text = `${problem} (the message ${isSent ? 'may still arrive' : 'was not sent'})`
     const outcome = isSent ? 'unknown' : 'notApplied'
-    const cause = code === 'ABORTED' ? signal?.reason : (this.#outage ?? undefined)
-    this.#reject(message, new KontikiError(code, outcome, text, cause))
+    const stall = code === 'TIMEOUT' ? this.#stall?.error : undefined
+    const detail = stall === undefined ? '' : `; a test write has failed too: ${stall.message}`
+    this.#reject(message, new KontikiError(code, outcome, text + detail, stall ?? signal?.reason))
   }
 
   async #flush(): Promise<void> {

@@ -25,7 +25,6 @@ const heavyShareOfFreeSpace = 1 / 8
 
 const uncheckedBytesMax = 1024 * 1024
 const statsAgeMsMax = 1000
-const readTimeoutMsMin = 500
 const ownCopy = { consistency: 'stale', timeoutMs: 200 } as const
 
 export class MessageSpace {
@@ -47,16 +46,14 @@ export class MessageSpace {
     return Math.min(uncheckedBytesMax, shares.unchecked * this.#stats.quotaBytes)
   }
 
-  /** Reads the store's size, if a write of this size needs that. */
+  /** Reads the store's size, if a write of this size needs that. Waits through an outage. */
   async refresh(bytes: number): Promise<void> {
     const connection = this.#connection
     if (this.#uncheckedBytes + bytes <= this.stepBytes && this.problemWith(bytes) === null) {
       if (connection.runtime.now() - this.#readAtMs <= statsAgeMsMax) return
       if ((await this.#readOwnCopy()) && this.problemWith(bytes) === null) return
     }
-    // The read times out before the calls that wait for it, so that they can report its cause.
-    const timeoutMs = Math.max(readTimeoutMsMin, Math.ceil(0.8 * connection.timeoutMs))
-    this.#stats = await readStats(connection, { timeoutMs })
+    this.#stats = await readStats(connection, { timeoutMs: Infinity })
     this.#readAtMs = connection.runtime.now()
     this.#updateRetained()
   }
