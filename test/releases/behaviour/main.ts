@@ -2,6 +2,8 @@
  * Runs all cases with the library and in the placement that its argument names, and prints a
  * `Report` as JSON. A holder only runs the members, until it is killed.
  */
+
+import { channelCases } from './channels.ts'
 import { keyCases, updateCases, watchCases } from './keys.ts'
 import { lockCases, storeCases } from './locks.ts'
 import { besideCases, machineCases, plainCases } from './machines.ts'
@@ -60,7 +62,15 @@ if (plan.placement === 'holder') {
 } else {
   const store = tracked('MemberStore', await open.store())
   await store.ready()
-  for (const cases of [keyCases, updateCases, watchCases, lockCases, queueCases, storeCases]) {
+  for (const cases of [
+    keyCases,
+    updateCases,
+    watchCases,
+    lockCases,
+    queueCases,
+    channelCases,
+    storeCases,
+  ]) {
     await run(cases, () => store)
   }
   // State machines and procedures are functions, which `thread: true` refuses.
