@@ -3,7 +3,6 @@ import { join } from 'node:path'
 import { openCluster } from '@kontiki/testing'
 import { bytesCodec, type Store } from 'kontiki'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
-import { Events } from '../../examples/service/src/recipes/events.ts'
 import { Instances } from '../harness/instances.ts'
 import { waitFor } from '../harness/waiting.ts'
 import { readText } from '../tidy/tree.ts'
@@ -23,8 +22,8 @@ const seeds = Array.from({ length: Number(process.env.SEEDS ?? 10) }, (_, at) =>
 /** Simulated time, in which each election gives all leases their full time again. */
 const patienceMs = 600_000
 
-function open(seed: number, historyMs = 2000) {
-  const cluster = openCluster(3, { store: true, seed, faults: true, historyMs })
+function open(seed: number) {
+  const cluster = openCluster(3, { store: true, seed, faults: true, historyMs: 2000 })
   onTestFinished(() => cluster.close())
   const until = (condition: () => boolean) => cluster.until(condition, patienceMs)
   const { connect } = cluster
@@ -72,15 +71,6 @@ test('the registry and the configuration work in real members, of which one rest
   await waitFor('the new price', () => a.config.current === 7)
   expect((await start('b')).config.current).toBe(7)
   await untilListed('a,b,c')
-})
-
-test('an event that fails rejects those that wait behind it, but no later event', async () => {
-  const events = new Events<unknown>(openCalm(), 'chat')
-  const received = events.subscribe('room')
-  const calls = [1n, 'waiting'].map((event) => events.publish('room', event))
-  expect(await Promise.allSettled(calls)).toMatchObject(Array(2).fill({ status: 'rejected' }))
-  await events.publish('room', 'later')
-  expect((await received.next()).value).toMatchObject({ event: 'later' })
 })
 
 test('the rate limiter reports the rest of the window', async () => {
@@ -189,32 +179,5 @@ describe.each(seeds)('with seed %i,', (seed) => {
     await cluster.run(rule.windowMs + 2000)
     expect(await ada.get('requests/user')).toBeNull()
     await countRequest(ada, 'user', rule)
-  })
-
-  test("events arrive once and in each sender's order, also after a given id", async () => {
-    const { cluster, ada, bob, eve } = open(seed, patienceMs)
-    const numbers = Array.from({ length: 40 }, (_, at) => at)
-    const events = new Events<[sender: number, number: number]>(eve, 'chat')
-    const take = async (count: number, subscription: ReturnType<typeof events.subscribe>) => {
-      const taken = []
-      for await (const one of subscription) if (taken.push(one) === count) break
-      return taken
-    }
-    const subscription = events.subscribe('room')
-    await eve.ready()
-    const senders = [ada, bob].map((store) => new Events(store, 'chat'))
-    const calls = []
-    for (const number of numbers) {
-      calls.push(...senders.map((sender, at) => sender.publish('room', [at, number])))
-      if (number % 10 === 5) cluster.restart(cluster.leader ?? 's1')
-      await cluster.run(20)
-    }
-    await Promise.all(calls)
-    const all = await take(80, subscription)
-    for (const at of senders.keys()) {
-      const own = all.filter(({ event }) => event[0] === at)
-      expect(own.map(({ event }) => event[1])).toEqual(numbers)
-    }
-    expect(await take(50, events.subscribe('room', { after: all[29]?.id }))).toEqual(all.slice(30))
   })
 })

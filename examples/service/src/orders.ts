@@ -1,29 +1,30 @@
 /** The life of an order: a user places it, and then a job collects the payment, or it expires. */
-import type { JobRun, Queue } from 'kontiki'
+import type { Channel, JobRun, Queue } from 'kontiki'
 import { kyselyDialect } from 'kontiki/sqlite'
 import * as kysely from 'kysely'
 import type { ShopStore } from './machines.ts'
 import type { Charge } from './payments.ts'
-import { Events } from './recipes/events.ts'
 import type { Order, Status, Tables } from './schema.ts'
 
 const secondsToPay = 24 * 3600
 
 export class Orders {
-  /**
-   * Each user has a channel, which reports placed and paid orders. A repeated request or job
-   * repeats its event, even after a later one, so a page should read the order after each event.
-   */
-  readonly events: Events<{ id: string; status: Status }>
   readonly #store: ShopStore
   readonly #db: kysely.Kysely<Tables>
   readonly #payments: Queue<Order, void>
 
   constructor(store: ShopStore) {
-    this.events = new Events(store, 'orders')
     this.#store = store
     this.#db = new kysely.Kysely({ dialect: kyselyDialect(store.machines.db, kysely) })
     this.#payments = store.queue('payments')
+  }
+
+  /**
+   * Each user has a channel, which reports placed and paid orders. A repeated request or job
+   * repeats its event, even after a later one, so a page should read the order after each event.
+   */
+  eventsOf(user: string): Channel<{ id: string; status: Status }> {
+    return this.#store.channel(`orders/${user}`)
   }
 
   find(user: string, id: string): Promise<(Order & { status: Status }) | undefined> {
@@ -50,7 +51,7 @@ export class Orders {
     const stored = await this.find(user, id)
     if (stored?.item !== item || stored.quantity !== quantity) return false
     if (stored.status === 'placed') {
-      await this.events.publish(user, { id, status: 'placed' })
+      await this.eventsOf(user).publish({ id, status: 'placed' })
       await this.#payments.add(order, { id: `${user}/${id}` })
     }
     return true
@@ -73,7 +74,7 @@ export class Orders {
       .where((row) => row.and({ user, id }))
       .execute()
     await this.#store.machines.trending.commands.record({ key, item })
-    await this.events.publish(user, { id, status: 'paid' })
+    await this.eventsOf(user).publish({ id, status: 'paid' })
     // This write commits once, together with the end of the job.
     changes.push({ put: `receipts/${key}`, value: order, ttl: '30d' })
   }

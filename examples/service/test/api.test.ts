@@ -23,9 +23,13 @@ after(async () => {
   rmSync(dataDir, { recursive: true })
 })
 
+let logins = 0
+
 /** Returns a function that sends requests in the user's session. */
 async function logIn(user: string) {
-  const login = await app.inject({ method: 'POST', url: '/login', body: { user } })
+  // Each address may log in only five times a minute.
+  const remoteAddress = `198.51.100.${++logins}`
+  const login = await app.inject({ method: 'POST', url: '/login', body: { user }, remoteAddress })
   const cookies = Object.fromEntries(login.cookies.map(({ name, value }) => [name, value]))
   const send = (method: 'GET' | 'PUT' | 'POST', url: string, body?: object) =>
     app.inject({ method, url, body, cookies })
@@ -51,19 +55,37 @@ test('an order can be repeated, but not changed', async () => {
   assert.equal((await eve('PUT', '/orders/1', { ...tea, quantity: 3 })).statusCode, 409)
 })
 
+/** Reads a user's event stream until it matches, and returns the pattern's first group. */
+async function readUntil(cookies: Record<string, string>, pattern: RegExp, lastId?: string) {
+  const headers = lastId === undefined ? {} : { 'last-event-id': lastId }
+  const response = await app.inject({ url: '/events', cookies, headers, payloadAsStream: true })
+  let text = ''
+  for await (const chunk of response.stream()) {
+    text += chunk
+    const match = pattern.exec(text)
+    if (match !== null) return match[1]
+  }
+}
+
 test('an event between two connections is not lost', { timeout: 60_000 }, async () => {
   const joe = await logIn('joe')
-  const readUntil = async (pattern: RegExp, headers = {}) => {
-    const request = { url: '/events', cookies: joe.cookies, headers, payloadAsStream: true }
-    for await (const chunk of (await app.inject(request)).stream()) {
-      const match = pattern.exec(String(chunk))
-      if (match !== null) return match[1]
-    }
-  }
-  const lastId = await readUntil(/id: (\d+)/)
+  const lastId = await readUntil(joe.cookies, /id: (\d+)/)
   await joe('PUT', '/orders/1', tea)
-  const data = await readUntil(/data: (.*)/, { 'last-event-id': lastId })
-  assert.equal(data, '{"id":"1","status":"placed"}')
+  assert.equal(await readUntil(joe.cookies, /data: (.*)/, lastId), '{"id":"1","status":"placed"}')
+})
+
+test("a browser resumes after an id of the shop's previous version", async () => {
+  const kim = await logIn('kim')
+  const lastId = String((await store.put('events/orders/kim', 'seen')).revision)
+  await store.put('events/orders/kim', 'missed')
+  await kim('PUT', '/orders/1', tea)
+  assert.equal(await readUntil(kim.cookies, /data: "(.*)"/, lastId), 'missed')
+  assert.equal(await readUntil(kim.cookies, /"status":"(\w+)"/, lastId), 'placed')
+})
+
+test('an id of another cluster resets the page', async () => {
+  const { cookies } = await logIn('joe')
+  assert.equal(await readUntil(cookies, /event: (.*)/, '1000000'), 'reset')
 })
 
 test('the sixth login in a minute is refused, with the time to wait', async () => {
