@@ -136,7 +136,7 @@ export const simulatedConditions = {
   },
   '85 % of the quota': {
     ...quotaAt(0.85),
-    excuses: [{ lacks: 'jobs', outcome: /^noSpace/, reason: 'queues refuse jobs above 80 %' }],
+    excuses: [{ lacks: 'jobs', outcome: /^noSpace/, reason: 'jobs and messages are refused' }],
     warning: 'STORE_NEARLY_FULL',
     line: /^The store is nearly full, and at its limit for new jobs$/,
   },

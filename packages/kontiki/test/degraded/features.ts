@@ -141,6 +141,17 @@ export const features: Readonly<Record<string, Feature>> = {
       'ran',
     )
   }),
+  'channel.publish': job(async ({ store, key }) => {
+    const before = await store.channel(key).currentId()
+    expect((await store.channel(key).publish(1)).id).not.toBe(before)
+  }),
+  'channel.subscribe': runningJob(async ({ store, name, key, loop }) => {
+    const subscriber = loop(async (report) => {
+      for await (const { message } of store.channel(name).subscribe()) report(message)
+    })
+    await store.channel(name).publish(key)
+    await subscriber.reports(key)
+  }),
   'queue.work': runningJob(async ({ store, name, key, loop }) => {
     const queue = store.queue(name)
     const worker = loop((report) => queue.work(report, { onError() {} }))

@@ -50,6 +50,16 @@ const calls = {
     const { id } = await queue.add(1)
     expect(await queue.get(id, { wait: '10s' })).toMatchObject({ state: 'done' })
   },
+  async messages(store, { random }) {
+    const channel = store.channel(`user/${random.integer(1, 50)}`)
+    const subscription = channel.subscribe()
+    const { id } = await channel.publish('hello')
+    for await (const received of subscription) if (received.id === id) break
+  },
+  'bursts of messages'(store) {
+    const channel = store.channel('broadcasts')
+    return Promise.all(Array.from({ length: 200 }, () => channel.publish('x'.repeat(100))))
+  },
   locks: (store) => store.lock('report', () => {}),
 } satisfies Record<string, Call>
 

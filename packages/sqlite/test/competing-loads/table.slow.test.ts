@@ -64,6 +64,11 @@ const rows: readonly Row[] = [
   [3, loop('commands', { shareMin: 0.6 }), loop('inserts', { shareMin: 0.6 })],
   [3, loop('jobs', { shareMin: 0.6 }), loop('writes with a trial', { shareMin: 0.6 })],
   [3, loop('locks', { shareMin: 0.6 }), loop('jobs', { shareMin: 0.6 })],
+  [3, loop('messages', { shareMin: 0.6 }), loop('transactions', { shareMin: 0.6 })],
+  [3, loop('bursts of messages', { shareMin: 0.6 }), loop('jobs', { shareMin: 0.6 })],
+  [3, loop('bursts of messages', { shareMin: 0.6 }), loop('locks', { shareMin: 0.6 })],
+  // These loads also share the rounds of their senders.
+  [3, loop('bursts of messages', { p99MsMax: 50 }), loop('messages', { p99MsMax: 50 })],
 ]
 
 function nameOf({ kind, arrivals }: Load): string {
