@@ -43,3 +43,9 @@ test('one seed in three finds an index that is stored in 32 bits', () => {
     'seed 3 passed',
   ])
 })
+
+test('a leader that receives only read barriers does not count as stuck', () => {
+  // In this run, the client's attempts are shorter than a round trip.
+  const { failure } = runOldCluster(7200089, { ...overrides, safetyMs: 30_000 }, null)
+  expect(failure).toBeNull()
+})

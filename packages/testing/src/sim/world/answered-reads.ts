@@ -44,6 +44,8 @@ export class ReadChecks {
   /** The last acknowledged contact of a leader, which a restart must not erase. */
   #leaderContactAt = -Infinity
   #round = { startAt: -Infinity, progress: '', stalled: 0 }
+  /** The server's own count of reads leaves out barriers, which never reach the state machine. */
+  #answeredBarriers = 0
 
   constructor(world: World, server: SimServer) {
     this.#world = world
@@ -113,6 +115,10 @@ export class ReadChecks {
     }
   }
 
+  answeredBarrier(): void {
+    this.#answeredBarriers += 1
+  }
+
   /**
    * Checks that a leader answers reads, even if nothing can be committed. It counts round trips
    * instead of time, so it applies during faults. A round trip needs a quorum, and each follower
@@ -141,7 +147,8 @@ export class ReadChecks {
     const waiting = queriesWaiting - (life.store?.queriesInProgress ?? 0)
     const isApplied = life.replica.lastApplied === commitIndex
     const mustAnswer = waiting > 0 && isApplied && commitIndex >= life.state.role.firstIndexOfTerm
-    const progress = mustAnswer ? `${currentTerm} ${commitIndex} ${reads}` : ''
+    const answers = reads + this.#answeredBarriers
+    const progress = mustAnswer ? `${currentTerm} ${commitIndex} ${answers}` : ''
     this.#round = { startAt: clock.now(), progress, stalled: progress === before ? stalled + 1 : 0 }
     const isStuck = this.#round.stalled >= stalledRoundsMax
     const what = `${id} answers none of ${waiting} reads, although a majority answers it`

@@ -6,7 +6,7 @@
 import { bytesEqual } from 'kontiki/internal/base/bytes.js'
 import type { ClientEvent, RequestResult } from 'kontiki/internal/client'
 import type { Entry, LogIndex, RaftState } from 'kontiki/internal/raft'
-import type { Reply } from 'kontiki/internal/replica'
+import { type Reply, readBarrier } from 'kontiki/internal/replica'
 import { decodeSessionCommand, type Outcome } from 'kontiki/internal/state-machine'
 import type { ClientRequestMessage, RequestOf } from 'kontiki/internal/wire'
 import {
@@ -133,6 +133,7 @@ export class ServiceObserver {
           const old = index < leastIndex && `${id} reads at ${index}, after entry ${leastIndex}`
           verify(this.#world, 'a read sees all earlier entries', old)
           checkRead?.(index)
+          if (request.query === readBarrier) readChecks.answeredBarrier()
           serving.answeredTo = Math.max(serving.answeredTo, index)
           if (!isStale) this.#markAnswer(serving.state, request.consistency === 'lease', askedAt)
           else if (index < this.#highestAppliedIndex) this.#marks.hit('stale read was stale')
