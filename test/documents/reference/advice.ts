@@ -45,9 +45,11 @@ const kontikiError: Advice = {
 
 const storeError: Advice = {
   noSpace: `The store has reached its quota.
-    [Delete keys, or raise the quota](../operations/troubleshooting.md#a-full-store).`,
+    [Delete keys, or raise the quota](../operations/troubleshooting.md#a-full-store).
+    A channel's \`publish\` is [refused earlier](channels.md#space).`,
   compacted: `The store no longer has the history of this revision, for example because a watch
-    was too slow, or the cluster was restored. Read the keys again, and open a new watch.`,
+    was too slow, or the cluster was restored. Read the keys again, and open a new watch.
+    A channel's subscriber should reload its state, and subscribe again.`,
   futureRevision: 'The revision does not exist yet. Use one that the store has returned.',
   leaseNotFound: `The lease has ended, or the key of its lock was deleted. Get a new lease or
     lock.`,
@@ -197,6 +199,10 @@ export const processWarnings: Advice = {
     last one that has run, as after a merge. Generate that migration again.`,
   KONTIKI_OVERLOADED: `${overload} A database also emits this warning if
     [slow statements time out while they wait](sqlite.md#overload).`,
+  KONTIKI_SOCKET_IO: `The Socket.IO adapter could not send or receive a message, so some clients
+    may have missed a broadcast. See [the causes](adapters.md#socketio).`,
+  KONTIKI_RATE_LIMIT: `A rate limiter could not refund a skipped request, because the store was
+    unavailable. The request may count until its window ends.`,
   KONTIKI_WATCH_REFUSED: 'A server has too many watches. Close some, or raise `watchesMax`.',
   KONTIKI_STATE_CHANGED: `\`state()\` has a new field, but \`version\` is unchanged, or a
     command has used the field too early. See
@@ -281,6 +287,10 @@ export const serverWarnings: Advice = {
     quota, or add memory.`,
   CERTIFICATE: `A TLS handshake has failed, a [certificate](../operations/tls.md) expires soon, or
     new certificate files cannot be used.`,
+  OPEN_PORT: `Other hosts can reach the port, and neither \`secret\` nor \`tls\` is set.
+    [Close the cluster](../operations/tls.md#close-an-open-cluster), or set \`insecure\`.`,
+  WEAK_SECRET: `A secret looks like a comment, a path, a placeholder or other guessable text.
+    [Replace it in steps](../operations/tls.md#replace-a-weak-secret).`,
   COMMAND_FAILED: 'A command of your state machine threw an exception. The text says where.',
   SNAPSHOT_FAILED: `A snapshot cannot be stored, so the log keeps growing, or a backup or another
     member gets no copy. The text names the value, the exception, or the disk space that is
