@@ -1,4 +1,5 @@
 /** The adapter for Socket.IO, with real servers and clients. */
+import { BasicTracerProvider, InMemorySpanExporter, SimpleSpanProcessor } from '@opentelemetry/sdk-trace-base'
 import { Server } from 'socket.io'
 import { describe, expect, test, vi } from 'vitest'
 import { waitFor } from '../../../../test/harness/waiting.ts'
@@ -167,6 +168,19 @@ test('a gap in the channel is reported, and foreign messages are skipped', async
   b.io.emit('news')
   expect(await a.received(1)).toEqual([['news']])
   expect(a.errors).toEqual([gap])
+})
+
+test('a broadcast has a span, and heartbeats have none', async () => {
+  const exporter = new InMemorySpanExporter()
+  const provider = new BasicTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] })
+  const store = await openMemoryStore({ tracer: provider.getTracer('test') })
+  exporter.reset()
+  const { io } = await startServer(store)
+  await io.fetchSockets()
+  io.emit('news')
+  await io.close()
+  const names = exporter.getFinishedSpans().map(({ name }) => name)
+  expect(names).toEqual(['publish'])
 })
 
 test('wrong settings and connection state recovery are refused', async () => {

@@ -7,10 +7,10 @@ import { io as connectClient } from 'socket.io-client'
 import { onTestFinished } from 'vitest'
 import { waitFor } from '../../../../test/harness/waiting.ts'
 import { createAdapter } from '../../src/adapters/socket-io.ts'
-import { openStore, type Store } from '../../src/index.ts'
+import { openStore, type Store, type Telemetry } from '../../src/index.ts'
 
-export async function openMemoryStore() {
-  const store = await openStore({ id: 'a', servers: 'a=127.0.0.1:0', storage: 'memory' })
+export async function openMemoryStore(telemetry?: Telemetry) {
+  const store = await openStore({ id: 'a', servers: 'a=127.0.0.1:0', storage: 'memory', telemetry })
   onTestFinished(() => store.close())
   await store.ready()
   return store

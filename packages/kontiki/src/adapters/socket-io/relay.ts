@@ -5,6 +5,7 @@
  */
 import { randomBytes } from 'node:crypto'
 import { setTimeout as delay } from 'node:timers/promises'
+import { withoutRequestSpans } from '../../library/index.ts'
 import type { Channel } from '../../store-api/index.ts'
 import { MessageType } from './library.ts'
 import { decode, type Envelope, encode, isEnvelope, type Message } from './messages.ts'
@@ -71,7 +72,7 @@ export class Relay {
     if (this.#namespaces.size > 0) return
     this.#isLeaving = true
     // The channel keeps the order, so this also waits for all earlier broadcasts.
-    const left = this.#publish(null, { type: MessageType.ADAPTER_CLOSE })
+    const left = this.#publishUntraced(null, { type: MessageType.ADAPTER_CLOSE })
     const finished = Promise.allSettled([left, this.#peers.settled()])
     await Promise.race([finished, this.#pause(closeTimeoutMs)])
     this.#close()
@@ -92,11 +93,11 @@ export class Relay {
   /** Sends a response, after its earlier parts. If that fails, the peer receives the reason. */
   async respond(to: string, last: Message, earlier: readonly Message[] = []): Promise<void> {
     try {
-      for (const part of [...earlier, last]) await this.#publish(to, part)
+      for (const part of [...earlier, last]) await this.#publishUntraced(to, part)
     } catch (error) {
       this.#report(error)
       const data = { requestId: last.data?.requestId, problem: String(error) }
-      await this.#publish(to, { type: last.type, data }).catch(() => {})
+      await this.#publishUntraced(to, { type: last.type, data }).catch(() => {})
     }
   }
 
@@ -104,11 +105,16 @@ export class Relay {
     return this.#channel.publish(encode(this.#id, to, message))
   }
 
+  /** Sends a message that the program has not asked for, and that would begin a trace. */
+  #publishUntraced(to: string | null, message: Message): Promise<unknown> {
+    return withoutRequestSpans(() => this.#publish(to, message))
+  }
+
   /** Resolves with whether it was sent. A failure loses nothing, because another one follows. */
   async #sendHeartbeat(type: number, to: string | null = null): Promise<boolean> {
     if (this.#isLeaving) return false
     try {
-      await this.#publish(to, { type })
+      await this.#publishUntraced(to, { type })
       return true
     } catch {
       return false
