@@ -121,6 +121,32 @@ test.each([
   timeoutMs,
 )
 
+const withSocketIo = `
+require('kontiki').openStore({ dataDir: 'sockets' }).then(async (store) => {
+  const { Server } = require('socket.io')
+  const { createAdapter } = require('kontiki/socket.io')
+  const [a, b] = [1, 2].map(() => new Server({ adapter: createAdapter(store) }))
+  b.on('hello', (name) => store.close().then(() => process.stdout.write(name)))
+  a.serverSideEmit('hello', 'ada')
+})`
+
+test.each([
+  ['pnpm', '4.7.5', /^ada$/],
+  ['npm', '2.5.1', /needs socket.io-adapter 2.5.4 or later/],
+])(
+  '%s installs beside Socket.IO %s',
+  async (installer, version, output) => {
+    const cwd = mkdtempSync(join(folder, 'project-'))
+    writeFileSync(join(cwd, 'package.json'), '{ "private": true }')
+    const file = packed.find((path) => /kontiki-[\d.]+tgz$/.test(path)) ?? ''
+    const storeDir = installer === 'pnpm' ? ['--store-dir', join(folder, 'store')] : []
+    await run(cwd, installer, 'add', ...storeDir, `socket.io@${version}`, file)
+    await runQuickStart(cwd)
+    expect(await run(cwd, process.execPath, '--eval', withSocketIo).catch(String)).toMatch(output)
+  },
+  timeoutMs,
+)
+
 async function runQuickStart(project: string): Promise<void> {
   const [, code = ''] = /```js\n(.*?)```/s.exec(readText('README.md')) ?? []
   writeFileSync(join(project, 'app.mjs'), code)
