@@ -1,5 +1,9 @@
 /** The adapter for Socket.IO, with real servers and clients. */
-import { BasicTracerProvider, InMemorySpanExporter, SimpleSpanProcessor } from '@opentelemetry/sdk-trace-base'
+import {
+  BasicTracerProvider,
+  InMemorySpanExporter,
+  SimpleSpanProcessor,
+} from '@opentelemetry/sdk-trace-base'
 import { Server } from 'socket.io'
 import { describe, expect, test, vi } from 'vitest'
 import { waitFor } from '../../../../test/harness/waiting.ts'
