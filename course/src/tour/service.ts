@@ -6,7 +6,7 @@ import { rmdirSync, rmSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { serveConsole } from '@kontiki/server/internal/page/embedded.js'
-import { type HeldLock, type JobRun, openStore, type Slot } from 'kontiki'
+import { type HeldLock, type JobRun, KontikiError, openStore, type Slot } from 'kontiki'
 
 /** A message from an instance to the tour. */
 export type Report =
@@ -72,6 +72,8 @@ async function sendInvoices(): Promise<never> {
 }
 
 function onError(error: unknown): void {
+  // The tour explains the kill of a worker in its own words.
+  if (error instanceof KontikiError && error.code === 'WORKER_LOST') return
   report({ kind: 'failed', text: error instanceof Error ? error.message : String(error) })
 }
 
@@ -116,7 +118,7 @@ await Promise.all([
   countVisits(),
   sendInvoices(),
   addVideos(),
-  videos.work(encodeVideo, { ttl, onError }),
+  videos.work(encodeVideo, { ttl, backoff: '500ms', onError }),
   schedule('report', '5s', async () => `the counter is at ${await readVisits()}`),
   schedule('archive', '30 2 * * *', async () => {
     const key = `archive/${new Date().toISOString().slice(0, 10)}`
