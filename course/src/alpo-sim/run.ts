@@ -19,7 +19,7 @@ import type { Milliseconds } from 'kontiki/internal/raft'
 import { isStuck, runLiveness, statesOf } from './liveness.ts'
 import { AlpoWorld, TracedMessage } from './world.ts'
 
-export interface AlpoResult {
+interface AlpoResult {
   readonly seed: number
   readonly overrides: Overrides
   /** The first violated guarantee. */
@@ -116,7 +116,7 @@ export interface AlpoFinding {
 }
 
 /** A violation of no known kind. */
-export interface UnknownBreach {
+interface UnknownBreach {
   readonly seed: number
   readonly invariant: string
   readonly detail: string
@@ -188,7 +188,7 @@ function isIdle(what: unknown): boolean {
 // The known ways in which ALPO fails. A violation that is none of these is either a bug in this
 // implementation or has not been described yet.
 
-export interface BreachKind {
+interface BreachKind {
   readonly name: string
   /** What goes wrong, in a sentence. */
   readonly what: string
@@ -233,7 +233,7 @@ const forgottenEntry: BreachKind = {
   play: 'test/scenarios/alpo-two-votes.txt',
 }
 
-export const knownBreaches: readonly BreachKind[] = [
+const knownBreaches: readonly BreachKind[] = [
   forgottenVote,
   oldEntryCounted,
   nobodyElectable,

@@ -519,7 +519,7 @@ function field(print: readonly string[] | null, name: string): string | null {
 const logRowsMax = 20
 
 /** The answer of one server to `log`: `term,index,command` lines from index 1 on. */
-export interface ShownLog {
+interface ShownLog {
   readonly server: number
   readonly lines: readonly string[]
 }
@@ -593,7 +593,7 @@ const levelTimeoutMs = 3_000
 /** Maximum number of uncommitted commands, so that no socket buffer overflows. */
 const pendingMax = 100
 
-export class DemoSender {
+class DemoSender {
   readonly #cluster: DemoCluster
   readonly #signal: AbortSignal
   readonly #socket: Socket = createSocket('udp4')

@@ -73,7 +73,7 @@ async function sendLines({ server, datagramBytesMax }: RaftclientSettings): Prom
 
 /* The command line. */
 
-export interface RaftclientSettings {
+interface RaftclientSettings {
   readonly server: ServerAddress
   readonly datagramBytesMax: number
 }

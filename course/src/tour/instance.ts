@@ -9,7 +9,7 @@ const servicePath = fileURLToPath(new URL('./service.js', import.meta.url))
 /** The lock and the job of a killed instance pass to another instance after this time. */
 export const ttl = '3s'
 
-export interface InstanceEvents {
+interface InstanceEvents {
   reported(instance: Instance, report: Report): void
   /** Called if the process ends although the tour has not killed it. */
   died(instance: Instance, how: string): void

@@ -112,7 +112,7 @@ function payloadBytes(bytes: Buffer, at: number): number {
 }
 
 /** The part of a socket that {@link FrameWriter} uses. */
-export interface FrameSocket {
+interface FrameSocket {
   /** The bytes that the system has not accepted yet. */
   readonly writableLength: number
   write(bytes: Uint8Array): boolean

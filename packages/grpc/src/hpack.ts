@@ -78,7 +78,7 @@ www-authenticate`
   })
 
 /** The default size of the HPACK dynamic table. A peer can ask for less. */
-export const tableBytesMax = 4096
+const tableBytesMax = 4096
 /** The overhead that each field counts in addition to its characters. */
 const fieldOverheadBytes = 32
 /** The slots in the dynamic table's ring: the most entries that fit into `tableBytesMax`. */

@@ -138,7 +138,7 @@ function portProblem(port: string): string | null {
 }
 
 /** One server of a list. */
-export interface ListedServer {
+interface ListedServer {
   /** The server's name; null if the entry has only an address. */
   readonly id: string | null
   readonly address: string
@@ -147,7 +147,7 @@ export interface ListedServer {
 }
 
 /** The rules for one kind of server list. Each function returns an error message, or null. */
-export interface ServerListRules {
+interface ServerListRules {
   /** The file that contains the list, for error messages; null if it is not in a file. */
   readonly file: string | null
   readonly serversMax: number

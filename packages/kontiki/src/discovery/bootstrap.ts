@@ -56,7 +56,7 @@ export interface BootstrapInput {
   readonly probes: readonly ProbeResult[]
 }
 
-export type BootstrapStep =
+type BootstrapStep =
   | { readonly kind: 'join'; readonly record: ClusterRecord; readonly through: InstanceInfo }
   | { readonly kind: 'bootstrap'; readonly founders: readonly InitialMember[] }
   | { readonly kind: 'wait'; readonly why: string }

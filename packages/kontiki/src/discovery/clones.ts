@@ -46,7 +46,7 @@ export function isOnlyVoter({ id }: InstanceInfo, { voters, votersOld }: Configu
   return voters.join() === id && votersOld === null
 }
 
-export interface CloneSearchInput extends Omit<BootstrapInput, 'size'> {
+interface CloneSearchInput extends Omit<BootstrapInput, 'size'> {
   readonly search: CloneSearch
   readonly hasLookedUp: boolean
   /** The time since another instance first answered a probe; 0 if none has. */

@@ -31,7 +31,7 @@ import {
   writeAllSync,
 } from './node-file.ts'
 
-export interface NodeDiskOptions {
+interface NodeDiskOptions {
   /**
    * How writes become durable. Default on Linux: `dsync`, which saves a trip through the thread
    * pool, a fifth of a small save on a fast disk. Elsewhere: `fdatasync`, which means the same on

@@ -30,7 +30,7 @@ export function userPath(text: string): string {
  * How bytes that are not UTF-8 are decoded: `replace` turns them into U+FFFD, `latin1` decodes the
  * whole text as Latin-1, and `refuse` throws an error with the line number.
  */
-export type InvalidBytes = 'replace' | 'latin1' | 'refuse'
+type InvalidBytes = 'replace' | 'latin1' | 'refuse'
 
 /** Reads a text file; see {@link decodeText}. */
 export function readTextFile(path: string, invalid: InvalidBytes = 'replace'): string {

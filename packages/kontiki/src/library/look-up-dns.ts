@@ -9,7 +9,7 @@ import { isIP } from 'node:net'
 import { hostname } from 'node:os'
 import { formatAddress, lookup, systemCode } from '../transport/index.ts'
 
-export interface DnsTarget {
+interface DnsTarget {
   /** The DNS server to query; undefined for the system's DNS servers. */
   readonly server: string | undefined
   readonly name: string
@@ -17,7 +17,7 @@ export interface DnsTarget {
   readonly port: number | null
 }
 
-export interface DnsResult {
+interface DnsResult {
   readonly addresses: readonly string[]
   /** The name with its search domain; null unless a DNS server has returned records for it. */
   readonly fullName: string | null

@@ -29,7 +29,7 @@ export function kindOfMachine(machine: Runnable, given: object): MachineKind {
 }
 
 /** What the log and the snapshot of a directory show about their state machine. */
-export interface StoredMachine {
+interface StoredMachine {
   /** Null if there is no command and no snapshot, or if they are damaged. */
   readonly kind: MachineKind | null
   /** Whether the log contains the migration from the key-value state machine. */

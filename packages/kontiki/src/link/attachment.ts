@@ -5,7 +5,7 @@ import { encodeFrame, type WorkerReport } from './frames.ts'
 import { attach, type HostLink, isLocked, type StartTimer } from './host-link.ts'
 import { featuresIn } from './worker-features.ts'
 
-export interface AttachmentParts {
+interface AttachmentParts {
   /** When the worker has started, in milliseconds since 1970. */
   readonly startedAt: number
   /** How long a start takes until it locks the directory. A thread must first load its code. */

@@ -12,7 +12,7 @@ import { splitSnapshot } from './state-snapshot.ts'
 import { decodeTree, encodeTree } from './state-tree.ts'
 
 /** The functions with which a definition replaces the default snapshot. */
-export interface SnapshotFunctions {
+interface SnapshotFunctions {
   snapshot?: ((state: never) => Iterable<Uint8Array>) | undefined
   restore?: ((chunks: Iterable<Uint8Array>) => unknown) | undefined
 }

@@ -131,7 +131,7 @@ class PeerTransportCounters {
   refused = 0
 }
 
-export interface PeerConnections extends KnownPeer {
+interface PeerConnections extends KnownPeer {
   readonly normal: LinkState
   readonly bulk: LinkState
   readonly sendBufferBytes: number

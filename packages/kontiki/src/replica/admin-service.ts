@@ -48,7 +48,7 @@ import { noSpaceError } from './snapshot-failures.ts'
 /** The requests of operators. */
 export type OperatorRequest = RequestOf<'admin' | 'readSnapshot'>
 
-export interface AdministrationParts {
+interface AdministrationParts {
   /** The driver. Its answers must be passed to `answer`. */
   readonly server: Pick<
     RaftDriver,

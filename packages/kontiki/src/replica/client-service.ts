@@ -375,7 +375,7 @@ export function clientListener(replica: () => ClientReplica | null): Listener {
  * Returns the kind of the request's log entry: `command` for a command without a session, otherwise
  * `session`.
  */
-export function entryKindOf(request: LoggedRequest): ProposedKind {
+function entryKindOf(request: LoggedRequest): ProposedKind {
   return request.kind === 'clientRequest' && request.clientId === 0 ? 'command' : 'session'
 }
 
@@ -464,7 +464,7 @@ export type GivenServiceOptions = Partial<Omit<ServiceOptions, 'sessions'>> & {
   readonly sessions?: Partial<SessionRules>
 }
 
-export const defaultServiceOptions: Omit<ServiceOptions, 'sessions'> = {
+const defaultServiceOptions: Omit<ServiceOptions, 'sessions'> = {
   requestsMax: 16 * 1024,
   requestsBytesMax: 16 * 1024 * 1024,
   repeatsMax: 16,

@@ -419,7 +419,7 @@ export class RaftDriver {
 
 /* The ports and callbacks of a driver. */
 
-export interface RaftDriverParts {
+interface RaftDriverParts {
   readonly raft: Raft
   readonly clock: Clock
   readonly storage: Storage

@@ -45,7 +45,7 @@ export interface ObservedMessage {
 }
 
 /** The state of Figure 3.1, except for the log. */
-export interface ObservedState {
+interface ObservedState {
   /** The server's run state. `waiting`: it belongs to no cluster yet. */
   readonly status: 'running' | 'waiting' | 'paused' | 'stopped'
   readonly role: RaftState['role']['kind']
@@ -67,12 +67,12 @@ export interface ObservedState {
 }
 
 /** The end of a log. It replaces all entries after `after`. */
-export interface ObservedLog {
+interface ObservedLog {
   readonly after: LogIndex
   readonly entries: readonly ObservedEntry[]
 }
 
-export interface ObservedEntry {
+interface ObservedEntry {
   readonly index: LogIndex
   readonly term: Term
   readonly kind: 'command' | 'noop' | 'configuration'
@@ -87,7 +87,7 @@ const textLengthMax = 400
 /** The description of a message contains at most this many entries. */
 const entriesShownMax = 4
 
-export interface ObserverParts {
+interface ObserverParts {
   readonly clock: Pick<Clock, 'now' | 'soon'>
   readonly state: () => RaftState
   readonly isSuspended: () => boolean

@@ -672,7 +672,7 @@ export class Replica {
 
 /* The parts, events and counters of a replica. */
 
-export interface ReplicaParts {
+interface ReplicaParts {
   readonly id: ServerId
   /** The initial configuration, in use until the log contains one. */
   readonly configuration: Configuration
@@ -723,7 +723,7 @@ export interface ReplicaParts {
 }
 
 /** Storage and options for snapshots, both this server's own and those received from a leader. */
-export interface ReplicaSnapshots {
+interface ReplicaSnapshots {
   readonly store: SnapshotStore
   readonly options?: GivenSnapshotOptions
 }
@@ -763,7 +763,7 @@ export interface ReplicaEvents {
 }
 
 /** Numbers of messages from other servers that were dropped before they reached the core. */
-export interface ReplicaCounters {
+interface ReplicaCounters {
   /** Messages that could not be decoded, or that servers do not send to each other. */
   invalidMessages: number
   /** Messages with an impossible term. */

@@ -31,7 +31,7 @@ import { SnapshotChunks } from './snapshot-chunks.ts'
 import type { SnapshotFailures, SnapshotKind } from './snapshot-failures.ts'
 
 /** The state machine's functions for snapshots. */
-export interface SnapshotSource {
+interface SnapshotSource {
   /**
    * Returns the state as of this call, in chunks. The chunks are read later, while entries continue
    * to be applied.

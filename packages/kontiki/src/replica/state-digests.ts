@@ -82,7 +82,7 @@ interface DigestsParts {
 }
 
 /** A server's digest at one index, and the server from which its state originates. */
-export interface DigestVote {
+interface DigestVote {
   readonly digest: number
   readonly origin: ServerId
 }

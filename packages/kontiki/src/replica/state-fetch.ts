@@ -41,7 +41,7 @@ interface Transfer {
   idleTicks: number
 }
 
-export interface FetchFailure {
+interface FetchFailure {
   readonly error: unknown
   /** The space for the snapshot and for the files that are restored from it. */
   readonly neededBytes: number

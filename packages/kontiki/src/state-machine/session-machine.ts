@@ -46,7 +46,7 @@ const builtInCrcBytesMax = 64
 type Request = SessionCommand & { kind: 'request' }
 
 /** Receives an exception of the state machine, before the outcome of the entry is available. */
-export type ExceptionListener = (error: unknown, index: LogIndex) => void
+type ExceptionListener = (error: unknown, index: LogIndex) => void
 
 export class SessionMachine {
   /** Starts a query on an on-disk state machine; false for other queries. Undefined without one. */
@@ -662,7 +662,7 @@ export class Session {
 }
 
 /** Maximum length of an exception's text. */
-export const failureLengthMax = 1024
+const failureLengthMax = 1024
 
 /**
  * Returns the size that a response counts for the session's limit. All servers must agree on it,

@@ -14,7 +14,7 @@ import {
   unusedPrefix,
 } from './features.ts'
 
-export interface ActivationRound {
+interface ActivationRound {
   /** The features of the members that have answered. */
   readonly answers: readonly FeatureStatus[]
   /** The features that all members have; null if all of those are active already. */

@@ -18,7 +18,7 @@ export interface CommittedEntry {
 }
 
 /** The frames below `sequence` are durable. `salt` identifies the segment in use at that time. */
-export interface DurableFrames {
+interface DurableFrames {
   readonly sequence: number
   readonly salt: number
 }

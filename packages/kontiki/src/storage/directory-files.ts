@@ -116,7 +116,7 @@ export function writeIdentity(
 }
 
 /** Encodes `identity.json`. */
-export function encodeIdentity(identity: Identity, logId: LogId, checksum: Checksum): Uint8Array {
+function encodeIdentity(identity: Identity, logId: LogId, checksum: Checksum): Uint8Array {
   const { serverId, servers } = identity
   const content = { format: formatVersion, serverId, servers: [...servers].sort(), logId }
   return encodeFile(identityName, content, checksum)

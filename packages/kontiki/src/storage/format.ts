@@ -38,7 +38,7 @@ const magic = 0x4d4b_544b
  * nothing follows yet; all frames below its sequence number are durable. `continued`: the segment
  * is full; the frame with this sequence number is durable in the next one.
  */
-export type MarkKind = 'frame' | 'seal' | 'continued'
+type MarkKind = 'frame' | 'seal' | 'continued'
 
 export interface Mark {
   readonly kind: MarkKind

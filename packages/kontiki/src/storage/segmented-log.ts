@@ -381,7 +381,7 @@ interface LogOptions extends SegmentSupplyOptions {
   readonly tailBytes?: number | undefined
 }
 
-export interface LogExtent {
+interface LogExtent {
   /** The segments with frames, oldest first. */
   readonly kept: readonly KeptSegment[]
   /** The next segment, if it has been created. */

@@ -99,7 +99,7 @@ const permissionKeyBytesMax = 4096
 const secretLengthMin = 32
 
 /** Iterates over the keys of a lease, or of all leases for null. Yielded nulls are skipped. */
-export type LeasedKeys = (leaseId: bigint | null) => Iterable<Uint8Array | null>
+type LeasedKeys = (leaseId: bigint | null) => Iterable<Uint8Array | null>
 
 /** The leases that a request touches. All keys of each lease must lie in its permitted set. */
 export type NeededLeases = Map<bigint | null, KeySet>
@@ -368,7 +368,7 @@ interface Interval {
 }
 
 /** A union of ranges. Several permissions together can cover the range of a request. */
-export class KeySet {
+class KeySet {
   /** Sorted intervals that neither overlap nor touch. */
   readonly #intervals: Interval[] = []
 

@@ -55,7 +55,7 @@ function bookmarkKeyOf(keys: KeyRange, { revision, skip }: HistoryPosition): str
 }
 
 /** What a query needs from its store. */
-export interface ChangesQueryContext {
+interface ChangesQueryContext {
   readonly watches: Watches
   /** Returns the bookmarks for the current records of `watches`. */
   readonly bookmarks: () => Bookmarks

@@ -1,13 +1,6 @@
 /** The store: its state machine, its requests and their encoding. */
 
-export type {
-  AccessAction,
-  AccessChange,
-  AccessState,
-  Permission,
-  Principal,
-  User,
-} from './access.ts'
+export type { AccessChange, AccessState, Permission, Principal, User } from './access.ts'
 export {
   AccessControl,
   accessFeature,
@@ -67,7 +60,6 @@ export {
   needsEtcdRules,
   problemOf,
   rangeWithExpiries,
-  storeErrorCodes,
   transactionPartsMax,
   ttlSecondsMax,
 } from './requests.ts'

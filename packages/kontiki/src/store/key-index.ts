@@ -32,7 +32,7 @@ export class Leaf {
 }
 
 /** The keys of a leaf from position `start` on, and before `end`. */
-export interface Slice {
+interface Slice {
   readonly leaf: Leaf
   readonly start: number
   readonly end: number

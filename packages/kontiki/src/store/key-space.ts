@@ -11,7 +11,7 @@ import type { KeyRange, KeyValue } from './requests.ts'
  * Receives the record of a key, and returns false to end the scan. The address is valid only during
  * the call. The visitor may change that key, but no other.
  */
-export type Visitor = (address: Address) => boolean
+type Visitor = (address: Address) => boolean
 
 /** The state of a scan over a range of keys. */
 interface Scan {

@@ -350,7 +350,7 @@ export interface RangeResult<Entries = readonly KeyValue[]> {
   readonly dateMs?: Milliseconds
 }
 
-export interface ChangesResult {
+interface ChangesResult {
   readonly kind: 'changes'
   readonly revision: number
   /** Each key after its change. After a deletion, its `createRevision` is 0. */

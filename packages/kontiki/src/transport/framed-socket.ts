@@ -426,7 +426,7 @@ const timeoutErrors: Readonly<
  */
 
 /** What a periodic check of a connection has found. `pingDue` is no failure: a ping is due. */
-export type SweepFinding =
+type SweepFinding =
   | 'notConnected'
   | 'noFirstFrame'
   | 'frameNotEnded'
@@ -439,7 +439,7 @@ export type SweepFinding =
 const framePartBytes = 512 * 1024
 
 /** Counts the sweeps in which a connection has made no progress. */
-export class ConnectionWatch {
+class ConnectionWatch {
   /** The number of consecutive sweeps (periodic timeout checks) without input. */
   sweepsSilent = 0
   readonly #sweeper: Sweeper
@@ -536,7 +536,7 @@ export class ConnectionWatch {
  */
 
 /** An object that a {@link Sweeper} checks regularly. */
-export interface Sweepable {
+interface Sweepable {
   sweep(): void
 }
 
@@ -625,7 +625,7 @@ export class ByteBudget {
  * The memory that each connection may use even if the shared budget is exhausted: enough for some
  * small frames in each direction.
  */
-export const ownBytesMax: number = 16 * 1024
+const ownBytesMax: number = 16 * 1024
 
 /** Counts one connection's memory. Only the part above `ownBytesMax` uses the shared budget. */
 export class ByteAccount {

@@ -14,7 +14,7 @@ export const frameHeaderBytes = 4
 export const controlBit = 0x8000_0000
 
 /** The longest control frame. A hello with five names of 255 bytes fits. */
-export const controlFrameBytesMax = 2048
+const controlFrameBytesMax = 2048
 
 /** The first allocation for an incomplete frame. It doubles as more of the frame arrives. */
 const initialBufferBytes = 1024
@@ -29,7 +29,7 @@ export type FrameProblem = 'frameTooLarge' | 'noRoom'
  * Receives every complete frame. The bytes are a view of the received chunk, or a buffer of their
  * own.
  */
-export type FrameHandler = (frame: Uint8Array, isControl: boolean) => void
+type FrameHandler = (frame: Uint8Array, isControl: boolean) => void
 
 /** Reads frames from the chunks of one connection. */
 export class FrameReader {

@@ -11,7 +11,7 @@ import { systemCode } from './errors.ts'
 type Addresses = readonly LookupAddress[]
 
 /** The two ways to query the system's resolver. */
-export interface Resolvers {
+interface Resolvers {
   /** Looks a name up with `dns.lookup`, in libuv's thread pool. */
   inPool(name: string): Promise<Addresses>
   /** Looks a name up in a child process. Resolves with no address after any failure. */

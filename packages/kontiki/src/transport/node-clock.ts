@@ -31,7 +31,7 @@ export interface NodeClockOptions {
   readonly beforeWork: () => void
 }
 
-export const defaultNodeClockOptions: NodeClockOptions = {
+const defaultNodeClockOptions: NodeClockOptions = {
   inputCount: () => 0,
   lateMs: 10,
   catchUpTurnsMax: 256,

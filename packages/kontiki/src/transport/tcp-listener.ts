@@ -20,14 +20,14 @@ import { type Credentials, identityProblem, TlsAcceptor } from './tls.ts'
 import { Turns } from './turns.ts'
 
 /** The listeners that receive the connections. */
-export interface Acceptors {
+interface Acceptors {
   readonly client: Listener
   /** Receives the connections of other servers; null if the port is only for clients. */
   readonly server: ServerListener | null
 }
 
 /** Counters since the start. They never decrease. */
-export interface TcpListenerCounters {
+interface TcpListenerCounters {
   accepted: number
   clients: number
   servers: number

@@ -75,7 +75,7 @@ export interface ObservedAnswer {
  * The request was rejected and has changed nothing. `code` is for programs. If `isTransient` is
  * true, the same request may succeed later.
  */
-export interface AdminRefusal {
+interface AdminRefusal {
   readonly kind: 'refused'
   readonly code: string
   readonly message: string

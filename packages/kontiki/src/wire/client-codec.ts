@@ -212,7 +212,7 @@ export function responseTo<Kind extends ClientRequestMessage['kind']>(
 /* Checks for contradictions that no correct sender produces. */
 
 /** The contradictions that a message between client and server may contain. */
-export type ClientContradiction =
+type ClientContradiction =
   | 'requestIdZero'
   | 'sessionContradiction'
   | 'clientResponseContradiction'

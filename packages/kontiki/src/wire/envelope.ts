@@ -31,7 +31,7 @@ export const clientInvalidReasons: readonly ClientInvalidReason[] = Object.keys(
 } satisfies Record<ClientInvalidReason, 0>) as ClientInvalidReason[]
 
 /** The content of a datagram or frame. */
-export type DecodedEnvelope =
+type DecodedEnvelope =
   | Decoded
   | { readonly kind: 'clientMessage'; readonly message: ClientMessage }
   | { readonly kind: 'invalid'; readonly reason: ClientInvalidReason }

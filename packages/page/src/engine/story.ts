@@ -28,7 +28,7 @@ export type StoryMessage =
   | Fields<'appendEntriesResponse', 'success'>
   | Fields<Exclude<Message['kind'], `${'requestVote' | 'appendEntries'}${string}`>, never>
 
-export interface StoryEvent {
+interface StoryEvent {
   readonly cause: Cause
   readonly before: readonly ServerView[]
   readonly after: readonly ServerView[]

@@ -19,7 +19,7 @@ import {
 import { systemReason } from '../cli/errors.ts'
 
 /** The server or client that a certificate is issued to. A client has no host. */
-export interface CertificateHolder {
+interface CertificateHolder {
   readonly name: string
   readonly host?: string
 }

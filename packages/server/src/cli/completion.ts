@@ -6,7 +6,7 @@
 import { Argument, Command, type Option } from 'commander'
 
 /** Builds the command-line program, and loads the subcommand that `args` name. */
-export type ProgramLoader = (args: readonly string[]) => Promise<Command>
+type ProgramLoader = (args: readonly string[]) => Promise<Command>
 
 const scripts = {
   bash: (name: string) => `_${name}() {

@@ -104,9 +104,9 @@ function comparisonJson(comparison: LogComparison, logs: Pair<InspectedLog>): ob
  */
 
 /** The part of a log that is compared. */
-export type ComparedLog = Pick<InspectedLog, 'entries' | 'lastIndex' | 'lastTerm'>
+type ComparedLog = Pick<InspectedLog, 'entries' | 'lastIndex' | 'lastTerm'>
 
-export type LogComparison =
+type LogComparison =
   /**
    * All entries that both logs have are the same. The logs may begin or end at different indexes.
    */

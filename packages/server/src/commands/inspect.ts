@@ -230,7 +230,7 @@ function payloadJson({ kind, command }: Entry): object {
   }
 }
 
-export function configurationJson(configuration: Configuration): object {
+function configurationJson(configuration: Configuration): object {
   const { voters, votersOld, learners, addresses } = configuration
   return { voters, votersOld, learners, addresses: Object.fromEntries(addresses) }
 }
@@ -271,7 +271,7 @@ function bytesJson(bytes: Uint8Array): object {
  * What to do with a directory in use: reject it, with or without a hint at `--live`, or show it. If
  * it is shown, the server's current write may look incomplete.
  */
-export type InUsePolicy = 'refuse' | 'hint at --live' | 'show'
+type InUsePolicy = 'refuse' | 'hint at --live' | 'show'
 
 /** Reads the contents of a directory. Rejects with a one-line message for users. */
 export async function inspect(path: string, inUse: InUsePolicy): Promise<Inspection> {

@@ -199,7 +199,7 @@ async function executePlan(plan: RecoveryPlan, id: string, given: RecoverFlags):
 
 /* Writing the data directory of a new cluster with one voter. */
 
-export interface NewCluster {
+interface NewCluster {
   /** The name of the only voter. */
   readonly serverId: string
   readonly address: string
@@ -208,7 +208,7 @@ export interface NewCluster {
 }
 
 /** The data of the most complete directory. */
-export interface OldData {
+interface OldData {
   readonly snapshot: (SnapshotPoint & { readonly content: Iterable<Uint8Array> }) | null
   /** The entries after the snapshot. */
   readonly entries: readonly Entry[]
@@ -224,7 +224,7 @@ export interface OldData {
 const saveBytesMax = 4 * 1024 * 1024
 
 /** Writes the directory and returns the id of the new cluster. `into` must be missing or empty. */
-export async function writeDirectory(
+async function writeDirectory(
   into: string,
   { best, term, replaysFiles }: RecoveryPlan,
   cluster: NewCluster,

@@ -7,7 +7,7 @@
 export type Base64 = string
 
 /** Each request is a POST to `console/NAME`. */
-export interface ConsoleCalls {
+interface ConsoleCalls {
   /** Waits for a measurement newer than the one whose number is `after`. */
   health(request: { readonly after: number }): Health
   keys(request: { readonly prefix: Base64; readonly from: Base64 }): KeyPage
@@ -37,7 +37,7 @@ export type RequestOfCall<Name extends CallName> = Parameters<ConsoleCalls[Name]
 export type AnswerOfCall<Name extends CallName> = ReturnType<ConsoleCalls[Name]>
 
 /** A key and the `modRevision` that it must still have; 0 means that it must not exist. */
-export interface KeyPrecondition {
+interface KeyPrecondition {
   readonly key: Base64
   readonly modRevision: number
 }
@@ -96,7 +96,7 @@ export interface MemberRow {
   readonly figures: MemberFigures | null
 }
 
-export interface MemberFigures {
+interface MemberFigures {
   readonly at: number
   readonly role: string
   /** The number of committed entries not yet applied; null without a leader. */
@@ -108,7 +108,7 @@ export interface MemberFigures {
   readonly certificateExpiresAt: number | null
 }
 
-export interface StoreFigures {
+interface StoreFigures {
   readonly revision: number
   readonly keys: number
   readonly leases: number
@@ -262,12 +262,12 @@ export interface TaskRow {
   readonly failures: number
 }
 
-export interface ShownRun {
+interface ShownRun {
   readonly beganAt: number
   readonly instance: Instance | null
 }
 
-export interface ShownResult extends ShownRun {
+interface ShownResult extends ShownRun {
   /** `unknown`: the run has written no status. */
   readonly outcome: 'ok' | 'failed' | 'stopped' | 'lost' | 'unknown'
   readonly tookMs: number | null

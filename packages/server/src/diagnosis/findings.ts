@@ -362,7 +362,7 @@ function candidateFindings(status: ServerStatus, best: readonly ServerStatus[]):
 
 /* Full or hanging disks, and their effect on the cluster. */
 
-export function diskFindings(status: ServerStatus, { leader }: ClusterView): Finding[] {
+function diskFindings(status: ServerStatus, { leader }: ClusterView): Finding[] {
   const { id, disk, savesPending } = status
   switch (disk) {
     case 'full':

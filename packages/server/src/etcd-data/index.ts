@@ -30,7 +30,7 @@ export const catchUpAdvice: string =
   'start etcd again on all members, write or delete one key, stop the clients, and stop etcd ' +
   'with SIGTERM'
 
-export interface ReadSettings {
+interface ReadSettings {
   /** The quota of the imported store. A smaller quota could make its server compact the history. */
   readonly quotaBytes?: number | undefined
   /** etcd's `--max-learners`, needed to recognize the additions of learners that etcd rejected. */

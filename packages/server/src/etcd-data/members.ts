@@ -12,7 +12,7 @@ import { crc32c, type WalEntry } from './wal.ts'
 
 export type EtcdMember = ReturnType<EtcdSnapshot['members']>[number]
 
-export interface RaftSnapshot {
+interface RaftSnapshot {
   readonly index: number
   /** The members, without names. They have addresses only if the snapshot has etcd's v2 tree. */
   readonly members: readonly EtcdMember[]

@@ -18,7 +18,7 @@ export interface WalEntry extends Position {
   readonly data: Uint8Array
 }
 
-export interface Wal {
+interface Wal {
   readonly memberId: bigint
   readonly clusterId: bigint
   /** The position of the last entry, or of a snapshot that is later than all entries. */

@@ -8,7 +8,7 @@ import { isInteger } from './flag-table.ts'
 import { belongsTo } from './start.ts'
 import { listOf } from './tls.ts'
 
-export interface FileFlag {
+interface FileFlag {
   readonly name: string
   readonly value: string
   /** `file:line`. */

@@ -5,7 +5,7 @@
 import type { Driver } from './driver.ts'
 
 /** A group of nested loops in a statement's bytecode. */
-export interface NestedLoops {
+interface NestedLoops {
   /** The tables that are read from their first row to their last. */
   readonly tables: readonly string[]
   /** The number of loops over intermediate results, whose size is unknown. */

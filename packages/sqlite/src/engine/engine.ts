@@ -47,7 +47,7 @@ const helperRuntime: EngineRuntime = {
   isSimulated: false,
 }
 
-export interface EngineSettings {
+interface EngineSettings {
   /** A `helper` process runs long statements and imports; only the `server` runs procedures. */
   readonly role: 'server' | 'helper'
   readonly procedures?: Procedures | undefined

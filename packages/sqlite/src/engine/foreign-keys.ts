@@ -6,7 +6,7 @@ import type { Connection } from './connection.ts'
 import { codeOf, SqlError } from './errors.ts'
 
 /** The number of broken references in each table; Infinity if a parent key has no unique index. */
-export type Orphans = ReadonlyMap<string, number>
+type Orphans = ReadonlyMap<string, number>
 
 export function countOrphans(connection: Connection): Orphans {
   const tables = "SELECT name FROM sqlite_schema WHERE type = 'table' ORDER BY name"

@@ -6,7 +6,7 @@
  * rows, which must be the same in all releases.
  */
 
-export interface PaddedQuery {
+interface PaddedQuery {
   readonly sql: string
   /** For each `?` of the padded SQL: the position of its value. */
   readonly slots: readonly number[]

@@ -84,7 +84,7 @@ export interface Parsed {
 }
 
 /** Where a statement runs: as a query, or in a log entry before or after `revision2`. */
-export type StatementContext = 'query' | 'oldEntry' | 'entry'
+type StatementContext = 'query' | 'oldEntry' | 'entry'
 
 /**
  * A statement with this suffix returns typed results: each integer is a bigint, and each column's

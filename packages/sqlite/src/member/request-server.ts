@@ -18,7 +18,7 @@ import { CallTrials } from './call-trials.ts'
 import { RequestPieces } from './request-pieces.ts'
 import { type TrialHost, Trials } from './trials.ts'
 
-export interface RequestHost extends TrialHost {
+interface RequestHost extends TrialHost {
   /** Returns the log index of the last command that the file has applied. */
   index(): number
 }

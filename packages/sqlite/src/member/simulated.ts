@@ -15,7 +15,7 @@ import type { Helper } from './helper-pool.ts'
 import { databaseOf, definitions, routeOf } from './member.ts'
 
 /** The simulated process of a server. */
-export interface SimulatedProcess {
+interface SimulatedProcess {
   readonly runtime: Runtime
   /** Aborts when the process ends. */
   readonly ended: AbortSignal

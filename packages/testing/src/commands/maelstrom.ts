@@ -218,7 +218,7 @@ function isObject(value: unknown): value is Record<string, unknown> {
  */
 
 /** A request to the cluster. */
-export interface LinKvRequest {
+interface LinKvRequest {
   readonly kind: 'query' | 'command'
   readonly type: 'read' | 'write' | 'cas'
   readonly key: string

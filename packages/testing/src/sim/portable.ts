@@ -22,7 +22,7 @@ export type { CrashKind } from './disk/disk.ts'
 export { ObservedStorage } from './disk/observed-storage.ts'
 export type { Exploration, Scope } from './explore/index.ts'
 export { defaultScope, explore } from './explore/index.ts'
-export type { GivenParts, HostSimulation, RunningHost } from './hosts/sim-host.ts'
+export type { GivenParts, RunningHost } from './hosts/sim-host.ts'
 export { SimHost } from './hosts/sim-host.ts'
 export { drawLimits } from './limits.ts'
 export type {

@@ -300,7 +300,7 @@ export class Summary {
 
 type AppendInterval = Interval<CommandLogInput, CommandLogOutput>
 
-export function checkHistory(world: World): void {
+function checkHistory(world: World): void {
   const { proposals, committed } = world.workload
   // The workload has already checked that refused and lost proposals had no effect.
   const possible = proposals.filter(({ status }) => status !== 'refused' && status !== 'lost')

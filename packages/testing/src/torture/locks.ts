@@ -54,7 +54,7 @@ async function workWhileHolding({ fencingToken, signal }: HeldLock): Promise<voi
 }
 
 /** An interval in which a process held the lock, and its signal had not aborted. */
-export interface HoldInterval {
+interface HoldInterval {
   readonly holder: string
   readonly token: number
   readonly fromMs: number
@@ -184,7 +184,7 @@ export class LockClients {
 }
 
 /** Returns the first violation of mutual exclusion or of rising tokens; null if there is none. */
-export function lockProblem(holdings: readonly HoldInterval[]): string | null {
+function lockProblem(holdings: readonly HoldInterval[]): string | null {
   const sorted = holdings.toSorted((one, other) => one.fromMs - other.fromMs)
   for (const [at, { holder, token, fromMs, toMs }] of sorted.entries()) {
     const before = sorted[at - 1]

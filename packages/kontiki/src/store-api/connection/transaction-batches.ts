@@ -19,7 +19,7 @@ import {
 import { Batch, type Batches } from './batches.ts'
 
 /** What the batches need from the connection of their store. */
-export interface TransactionSender extends Pick<ByteClient, 'propose'> {
+interface TransactionSender extends Pick<ByteClient, 'propose'> {
   now(): number
   /** Returns the number of concurrent transactions per second at which batching starts. */
   sharingMin(): number

@@ -26,7 +26,7 @@ export interface StoreEntry<Value> {
 }
 
 /** Receives the error of a value that cannot be decoded or fails its check, and the value's key. */
-export type BadValueListener = (error: unknown, key: string) => void
+type BadValueListener = (error: unknown, key: string) => void
 
 /** Decodes the value of a key. An error of the JSON codec names the key. */
 export function decodeValue<Value>(

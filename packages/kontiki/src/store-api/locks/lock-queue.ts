@@ -47,7 +47,7 @@ export function exists({ key, revision: operand }: Place): Condition {
  * lock's candidates, without data keys and locks with longer names. Clients with different rules
  * still exclude each other, because both rules wait for all earlier candidates.
  */
-export type BlockingRule = 'allKeys' | 'candidates'
+type BlockingRule = 'allKeys' | 'candidates'
 
 /** The number of keys that are read at a time in a search for candidates among other keys. */
 const searchPageKeys = defineLimit('locks.searchPageKeys', 1000, 1)

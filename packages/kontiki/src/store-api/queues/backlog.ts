@@ -26,7 +26,7 @@ const sleepMsMax = 500
 /** When three successors of a lost worker look for its jobs, and when the others check. */
 const recoveryMs = { successors: [0, 1000, 30_000], others: 60_000 }
 
-export interface BacklogListener {
+interface BacklogListener {
   /** Called when `take` may return a job. */
   changed(): void
   /** Called when this worker shall recover the jobs of all workers but the `remaining` ones. */

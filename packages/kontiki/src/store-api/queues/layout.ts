@@ -25,7 +25,7 @@ export interface Place {
   readonly time: number
 }
 
-export const timeDigits = 16
+const timeDigits = 16
 
 export function laneOf(priority: JobPriority, isDelayed: boolean): number {
   return 2 * priorities.indexOf(priority) + (isDelayed ? 0 : 1)

@@ -15,7 +15,7 @@ import { adviceOnSpace, typicalRecordSize } from './survey.ts'
 const quotaShareMax = quotaShares.jobs
 
 /** How much of a job's outcome is kept once the store uses more than `share` of its quota. */
-export interface StorageAllowance {
+interface StorageAllowance {
   readonly share: number
   /** The longest time for which a done job is kept. A failed job is never deleted early. */
   readonly keepMs: number

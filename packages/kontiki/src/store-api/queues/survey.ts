@@ -77,7 +77,7 @@ export async function adviceOnSpace(connection: StoreReader, usedBytes: number):
   return otherBytes < usedBytes / 2 ? most.text : 'most of the data is not jobs: delete keys'
 }
 
-export interface QueueGauge {
+interface QueueGauge {
   readonly description: string
   readonly samples: (survey: QueueSurvey) => [labels: Record<string, string>, value: number][]
 }

@@ -12,7 +12,7 @@ import { decodeHolder, encodeHolder, type LockHolder, ownLockHolder } from '../l
 import type { Schedule } from './schedule.ts'
 
 /** The keys of one task. */
-export interface TaskKeys {
+interface TaskKeys {
   /** The key with the time of the last slot that had a run, and the name of the task's lock. */
   readonly record: string
   /** The key with the {@link TaskStatus}, as JSON. */
@@ -66,7 +66,7 @@ export interface TaskRun {
   readonly isRequested: boolean
 }
 
-export interface EndedRun extends TaskRun {
+interface EndedRun extends TaskRun {
   /** `stopped`: the task threw after its program had stopped it. `lost`: no end was reported. */
   readonly outcome: (typeof outcomes)[number]
   readonly tookMs: number | null

@@ -76,7 +76,7 @@ function routesOf(methods: Methods): ReadonlyMap<string, Route> {
 
 /* Requests. */
 
-export interface GatewaySettings {
+interface GatewaySettings {
   /** Maximum size of a request as protobuf. Its JSON may be 50% longer, for base64 and names. */
   readonly messageBytesMax: number
   /** The maximum memory for all requests and responses. Default: 256 MiB. */

@@ -14,7 +14,7 @@ import { EtcdBackend } from '../services/backend.ts'
 import { httpListener } from './http.ts'
 import { type CountedCalls, Metrics } from './metrics.ts'
 
-export interface MonitoringSettings extends HostAndPort {
+interface MonitoringSettings extends HostAndPort {
   /** The member's TLS files, for the metric that reports when the certificate expires. */
   readonly tls?: TlsSetting | undefined
   /** The call counters, shared with `serveEtcd`. */

@@ -19,7 +19,7 @@ import { idOf, nameOf, tagOf, wantsVote } from './ids.ts'
 import type { Requester } from './requester.ts'
 import type { StoredMember } from './snapshots.ts'
 
-export interface MembershipRules {
+interface MembershipRules {
   /** Whether a membership change is refused if too few members have started or are reachable. */
   readonly checksChanges: boolean
   readonly learnersMax: number

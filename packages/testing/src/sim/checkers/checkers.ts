@@ -53,7 +53,7 @@ export interface CheckedServer {
   readonly state: RaftState | null
 }
 
-export interface CheckersOptions {
+interface CheckersOptions {
   /** Called when a server has truncated its log from this index on. */
   readonly logCut?: (id: ServerId, from: LogIndex) => void
   /** Set if the scenario forges messages. Votes then cannot be checked. */

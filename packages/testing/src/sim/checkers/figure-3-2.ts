@@ -19,7 +19,7 @@ import { checking, InvariantError, verify } from './invariant-error.ts'
 import { isQuorum } from './membership.ts'
 
 /** A won election, with the winner's last log index and term before it appended its no-op. */
-export interface WonElection {
+interface WonElection {
   readonly term: Term
   readonly leaderId: ServerId
   readonly lastIndex: LogIndex

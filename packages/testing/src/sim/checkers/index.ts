@@ -3,8 +3,8 @@
  * event.
  */
 
-export { type Activity, type Checking, defineChecks, takeActivity } from './activity.ts'
-export type { CheckedServer, CheckersOptions } from './checkers.ts'
+export { type Activity, defineChecks, takeActivity } from './activity.ts'
+export type { CheckedServer } from './checkers.ts'
 export { Checkers } from './checkers.ts'
 export type { Committed, CommittedLedger, ElectionSafety } from './figure-3-2.ts'
 export type { Breach, Invariant } from './invariant-error.ts'

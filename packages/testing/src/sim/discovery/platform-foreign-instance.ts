@@ -14,7 +14,7 @@ import { type GivenParts, SimHost } from '../hosts/sim-host.ts'
 import type { HostWorld } from '../hosts/world.ts'
 import type { ClusterProcess } from '../time/process.ts'
 
-export interface ForeignInstanceSettings {
+interface ForeignInstanceSettings {
   readonly id: ServerId
   /** The instance's host name in the simulated network. */
   readonly name: string

@@ -4,7 +4,7 @@ import type { DiskPort, Runner } from 'kontiki/internal/state-machine'
 import type { Schedule, SimDisk } from './disk.ts'
 
 /** The callbacks through which one process opens and closes the files of a folder. */
-export interface FolderCallbacks<Files> {
+interface FolderCallbacks<Files> {
   readonly machine: Runner
   readonly data: MemberData
   readonly schedule: Schedule

@@ -33,9 +33,9 @@ export interface Exploration {
 }
 
 /** Called regularly with the number of states and the depth so far. */
-export type SearchProgress = (states: number, depth: number) => void
+type SearchProgress = (states: number, depth: number) => void
 
-export interface SearchOptions {
+interface SearchOptions {
   /** The search stops after this number of states. */
   readonly statesMax: number
   /** All of them by default. */

@@ -90,7 +90,7 @@ function replacesVoterData(before: Configuration, after: Configuration): boolean
 }
 
 /** One action of a server, with its result. */
-export interface ServerStep {
+interface ServerStep {
   readonly before: ServerView
   readonly action: Action
   readonly after: ServerView

@@ -34,7 +34,7 @@ interface EventStep extends Step {
 }
 
 /** Receives the deliveries that a reduction performs as a part of a step. */
-export type DeliveryListener = (delivery: Delivery) => void
+type DeliveryListener = (delivery: Delivery) => void
 
 const save: Action = { kind: 'save' }
 const storeChunk: Action = { kind: 'storeChunk' }

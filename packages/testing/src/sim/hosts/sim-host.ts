@@ -26,7 +26,7 @@ export interface HostSimulation extends Simulation {
   stopped(id: ServerId, error: Error): void
 }
 
-export interface SimHostOptions {
+interface SimHostOptions {
   readonly disk: DiskOptions
   /** The maximum drift of the server's clock from simulated time, as a fraction. */
   readonly clockDriftMax: number

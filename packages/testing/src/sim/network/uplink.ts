@@ -15,7 +15,7 @@ export interface Bandwidth {
 }
 
 /** A frame that waits for the uplink. */
-export interface QueuedFrame {
+interface QueuedFrame {
   bytesLeft: number
   /** Called after each packet except the last. Returns false to discard the rest of the frame. */
   advanced(): boolean

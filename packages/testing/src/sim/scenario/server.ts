@@ -49,7 +49,7 @@ const manualSnapshotOptions = snapshotOptions({
 })
 
 /** The environment of a server. */
-export interface ServerEnvironment {
+interface ServerEnvironment {
   /** The configuration that the server starts with. */
   readonly configuration: Configuration
   readonly options: Partial<RaftOptions>

@@ -63,7 +63,7 @@ interface Target {
 const defaultTarget: Target = { protocol: 'raft', invariant: null }
 
 /** The lines that were carried out, and the violation that the last line caused, if any. */
-export interface PerformedLines {
+interface PerformedLines {
   readonly lines: readonly string[]
   readonly breach: Breach | null
 }

@@ -3,7 +3,7 @@
  * removed; an action does nothing if it no longer matters.
  */
 
-export interface TimedEvent {
+interface TimedEvent {
   readonly time: number
   /** The insertion number. It orders events of equal time, so that a run is reproducible. */
   readonly order: number
