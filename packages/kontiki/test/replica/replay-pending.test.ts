@@ -54,7 +54,7 @@ test.each(['TIMEOUT', 'ABORTED', 'CLOSED'])('the wait for the check ends with %s
   const clock = { now: () => 0 }
   const dialer = { later: (_: number, action: () => void) => steps.push(action) }
   const done = vi.fn()
-  const wait = whenReady(host as never, { clock, dialer } as never, 1000, done)
+  const wait = whenReady(host as never, { clock, dialer } as never, { timeoutMs: 1000 }, done)
   for (let step = 0; step < 5; step++) steps.shift()?.()
   expect(done).not.toHaveBeenCalled()
   if (code === 'TIMEOUT') clock.now = () => 1000

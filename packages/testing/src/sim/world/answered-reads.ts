@@ -142,7 +142,7 @@ export class ReadChecks {
     for (const peer of this.#current.peers.values()) {
       if (peer.offeredIndex > commitIndex && !peer.wasWithin(commitIndex, startAt)) return
     }
-    const { queriesWaiting, reads } = life.replica.status()
+    const { queriesWaiting, reads = 0 } = life.replica.status()
     // Queries that are already running wait only for the state machine.
     const waiting = queriesWaiting - (life.store?.queriesInProgress ?? 0)
     const isApplied = life.replica.lastApplied === commitIndex
