@@ -146,7 +146,9 @@ restore() {
 
   echo "Checking $file with a restore in a temporary pod:"
   start_temporary_pod '"emptyDir": {}'
-  restore_in "$temporary_pod" "$file" --data-dir /volume/data ||
+  # Leaves out the advice for a restore by hand.
+  restore_in "$temporary_pod" "$file" --data-dir /volume/data |
+    sed -n -e 's/.* with the data of /The backup has the data of /p' -e '/^Access control/p' ||
     fail "$file cannot be restored; $name is unchanged"
 
   place=$(kubectl get statefulset "$name" -o 'jsonpath={.metadata.namespace}')
