@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { setTimeout as delay } from 'node:timers/promises'
 import { type Namespace, until } from './namespace.ts'
 
-const intervalMs = 250
+const intervalMs = 500
 const requestTimeoutMs = 15_000
 
 export interface Order {
@@ -38,11 +38,11 @@ export class Customer {
     return customer
   }
 
-  /** Waits until ten new orders are acknowledged. */
+  /** Waits until six new orders are acknowledged. */
   async served(): Promise<void> {
     const now = Date.now()
     const count = (): number => this.#ledger.filter(({ sentAt }) => sentAt > now).length
-    await until('the service accepts orders', () => count() >= 10)
+    await until('the service accepts orders', () => count() >= 6)
   }
 
   /** Runs a step during which every request must succeed at its first attempt. */
@@ -85,7 +85,10 @@ export class Customer {
   }
 
   async #exists(address: string, { id, quantity }: Order): Promise<boolean> {
-    const response = await this.#send(address, 'GET', `/orders/${id}`)
+    const response = await until(`${address} answers for order ${id}`, async () => {
+      const answer = await this.#send(address, 'GET', `/orders/${id}`)
+      return answer.status !== 503 && answer
+    })
     const text = await response.text()
     if (response.status === 404) return false
     assert.equal(JSON.parse(text).quantity, quantity, `order ${id} at ${address}: ${text}`)

@@ -2,7 +2,7 @@
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 
-/** The root of the repository. This file runs as scripts/dist/pods/folders.js. */
+/** The root of the repository, as seen from the compiled copy of this file. */
 export const clone: string = fileURLToPath(new URL('../../..', import.meta.url))
 
 export interface Folders {

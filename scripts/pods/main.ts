@@ -17,7 +17,7 @@ Builds both Dockerfiles, and runs the manifests and the manual's commands under 
 Kubernetes. It needs root on Debian, and micromamba. See docs/internals/pods.md.
   --folder DIR     for installed programs, images and logs (~/.cache/kontiki-pods)
   --reuse-images   do not build the images again, even if the code has changed
-  --jobs N         scenarios that run at the same time (3)
+  --jobs N         scenarios that run at the same time (2)
 The scenarios, which all run by default:
 ${scenarios.map(({ name, summary }) => `  ${name.padEnd(17)}${summary}`).join('\n')}`
 
@@ -33,7 +33,7 @@ function readArguments(): Settings {
   const options = {
     folder: { type: 'string', default: join(homedir(), '.cache/kontiki-pods') },
     'reuse-images': { type: 'boolean', default: false },
-    jobs: { type: 'string', default: '3' },
+    jobs: { type: 'string', default: '2' },
     help: { type: 'boolean' },
   } as const
   const { values, positionals } = parseArgs({ options, allowPositionals: true })
