@@ -107,6 +107,8 @@ spec:
     spec:
       # The program finishes its requests, and then store.close() can take 20 seconds.
       terminationGracePeriodSeconds: 60
+      # As process 1, Node would ignore a SIGTERM that arrives while the program is still loading.
+      shareProcessNamespace: true
       automountServiceAccountToken: false
       securityContext:
         runAsNonRoot: true

@@ -14,10 +14,14 @@ export async function startPaymentProvider(): Promise<void> {
 }
 
 /** Deploys the service as the guide does, with our payment provider and a higher rate limit. */
-async function deploy(namespace: Namespace, readyPods: number): Promise<Customer> {
+async function apply(namespace: Namespace): Promise<void> {
   const payments = `PAYMENTS_URL=http://${bridgeAddress}:${paymentsPort}`
   const variables = `${payments} --from-literal REQUESTS_PER_MINUTE=10000`
   await namespace.run(manual('deployApp').replace(/PAYMENTS_URL=\S+/, variables))
+}
+
+async function deploy(namespace: Namespace, readyPods: number): Promise<Customer> {
+  await apply(namespace)
   await namespace.ready(readyPods)
   return Customer.start(namespace)
 }
@@ -37,13 +41,18 @@ async function deployThree(namespace: Namespace): Promise<Customer> {
 export async function rollOutWithOnePodDown(namespace: Namespace): Promise<string> {
   const customer = await deployWithKnownVoters(namespace)
   const old = namespace.pods
+  const oldUid = namespace.pod('app-0')?.metadata.uid
+  const comeBackLast = async (): Promise<void> => {
+    await namespace.ready(3, old)
+    await until('app-0 is replaced', () => namespace.pod('app-0')?.metadata.uid !== oldUid)
+    namespace.bringBack('app-0')
+  }
   // An update begins with the highest number, so it does not wait for this pod.
   namespace.takeDown('app-0')
   await namespace.ready(3)
   await customer.served()
   await customer.withoutFailures(async () => {
-    const comeBackLast = namespace.ready(3, old).then(() => namespace.bringBack('app-0'))
-    await Promise.all([namespace.run(manual('rollOut')), comeBackLast])
+    await Promise.all([namespace.run(manual('rollOut')), comeBackLast()])
     await namespace.ready(4, old)
   })
   return customer.audit()
@@ -89,6 +98,14 @@ export async function updateByEvictions(namespace: Namespace): Promise<string> {
   })
   assert.equal(await namespace.run('kubectl exec app-2 -- printenv VERSION'), '2')
   return customer.audit()
+}
+
+export async function stopWhileLoading(namespace: Namespace): Promise<undefined> {
+  await namespace.run("sed -i 's/replicas: 4/replicas: 1/' kubernetes-app.yaml")
+  await apply(namespace)
+  await until('app-0 has started', () => namespace.pod('app-0')?.status.message === 'has started')
+  // A pod that misses SIGTERM stays for its grace period of 60 seconds.
+  await namespace.run('kubectl delete pod app-0 --timeout 45s')
 }
 
 export async function loseVolume(namespace: Namespace): Promise<string> {

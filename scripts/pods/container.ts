@@ -1,4 +1,4 @@
-/** Stands in for the container runtime: runs an image as process 1 of namespaces of its own. */
+/** Stands in for the container runtime: runs an image in namespaces of its own. */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Program } from '@kontiki/testing/internal/process'
@@ -66,6 +66,12 @@ function asUser(pod: Pod, image: Image, variables: Variables): string {
   )
 }
 
+/** Returns an expression of the shell for the id of the container's main process. */
+function mainProcess(container: Program, pod: Pod): string {
+  const first = `$(pgrep --parent ${container.child.pid})`
+  return pod.spec.shareProcessNamespace ? `$(pgrep --oldest --parent ${first})` : first
+}
+
 export async function startContainer(context: PodContext, spec: ContainerSpec): Promise<Program> {
   const { pod, network, folders, logFile } = context
   const { name, namespace } = pod.metadata
@@ -75,10 +81,13 @@ export async function startContainer(context: PodContext, spec: ContainerSpec): 
   const entrypoint = spec.command ?? image.Entrypoint ?? []
   const args = spec.args ?? (spec.command ? [] : (image.Cmd ?? []))
   const command = [...entrypoint, ...args].map((word) => expand(word, variables))
+  const enter = `chroot root sh -c 'echo entered the image; exec "$@"' sh`
+  const main = `${enter} ${user} ${quote(...command)}`
   const script = [
     `hostname ${name}`,
     ...(await mountCommands(context, spec, image)),
-    `exec chroot root sh -c 'echo entered the image; exec "$@"' sh ${user} ${quote(...command)}`,
+    // In a shared namespace, this shell stays process 1, in place of the pause container.
+    pod.spec.shareProcessNamespace ? `${main}; exit` : `exec ${main}`,
   ]
   const cwd = mkdtempSync(join(folders.scratch, 'container-'))
   writeNameFiles(cwd, context)
@@ -90,16 +99,16 @@ export async function startContainer(context: PodContext, spec: ContainerSpec): 
   // Before this line, `kubectl exec` would run among the files of the host.
   await program.shows(/entered the image/)
   const entry = join(folders.scratch, `enter.${namespace}.${name}.${spec.name}`)
-  const target = `"$(pgrep --parent ${program.child.pid})"`
+  const target = `"${mainProcess(program, pod)}"`
   writeFileSync(entry, `exec nsenter --target ${target} -m -n -p -u -i --root ${user} "$@"`)
   void program.ended.then(() => rmSync(entry))
   return program
 }
 
-/** Sends SIGTERM to the container's process 1, and kills the container after the grace period. */
-export async function stopContainer(container: Program, graceSeconds: number): Promise<void> {
-  await shell(`for pid in $(pgrep --parent ${container.child.pid}); do kill $pid || true; done`)
-  await container.end(graceSeconds * 1000)
+/** Sends SIGTERM to the main process, and kills the container after the grace period. */
+export async function stopContainer(container: Program, pod: Pod): Promise<void> {
+  await shell(`for pid in ${mainProcess(container, pod)}; do kill $pid || true; done`)
+  await container.end(pod.spec.terminationGracePeriodSeconds * 1000)
 }
 
 /** Returns a script in place of `kubectl`, whose `exec` enters the container without a kubelet. */

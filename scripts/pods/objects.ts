@@ -51,6 +51,7 @@ export interface Pod extends ApiObject {
   readonly spec: {
     readonly nodeName?: string
     readonly subdomain?: string
+    readonly shareProcessNamespace?: boolean
     readonly restartPolicy: string
     readonly terminationGracePeriodSeconds: number
     readonly securityContext?: { readonly fsGroup?: number }

@@ -79,7 +79,7 @@ export class PodWorker {
     const { pod, network, logFile } = this.#context
     const stop = (reason: string): Promise<void> => {
       log(logFile, `kubelet: sends SIGTERM, because ${reason}`)
-      return stopContainer(container, pod.spec.terminationGracePeriodSeconds)
+      return stopContainer(container, pod)
     }
     if (spec === pod.spec.containers[0]) {
       this.#phase = 'Running'

@@ -64,4 +64,9 @@ export const scenarios: readonly Scenario[] = [
     summary: 'no pod starts with a missing or empty secret',
     run: servers.refuseMissingSecrets,
   },
+  {
+    name: 'early-stop',
+    summary: 'a pod stops while its program is still loading',
+    run: app.stopWhileLoading,
+  },
 ]
