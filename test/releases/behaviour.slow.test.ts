@@ -108,6 +108,7 @@ test('the program uses each public member of the store, of machines and of datab
       'Leadership',
       'Slot',
       'Queue',
+      'Channel',
       'KontikiServer',
       'Client',
       'DiskCalls',
