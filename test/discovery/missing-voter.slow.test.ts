@@ -3,11 +3,13 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { defineDatabase, openDatabase } from '@kontiki/sqlite'
 import { defineMachine, openServer, openStore, type ReadySettings } from 'kontiki'
-import { expect, onTestFinished, test, vi } from 'vitest'
-import { hasDriver } from '../../packages/sqlite/test/transactions/simulated.ts'
+import { beforeAll, expect, onTestFinished, test, vi } from 'vitest'
+import { provideDriver } from '../../scripts/sqlite/driver.ts'
 import { Instances } from '../harness/instances.ts'
 import { type Program, Workplace } from '../harness/running.ts'
 import { freePorts, waitFor } from '../harness/waiting.ts'
+
+beforeAll(provideDriver, 900_000)
 
 // A thread can run only the built files.
 const library = new URL('../../packages/kontiki/dist/index.js', import.meta.url)
@@ -76,19 +78,19 @@ function storeWith(...migrations: string[]): Open {
   return (place) => openStore({ ...place, machines: { db: defineDatabase({ migrations }) } })
 }
 
-test.runIf(hasDriver())('a database is ready with a majority', async () => {
+test('a database is ready with a majority', async () => {
   await expectReady(
     await restartMajority((place) => openDatabase({ ...place, migrations: [created] })),
   )
 })
 
-test.runIf(hasDriver())('a majority is ready with a new migration', async () => {
+test('a majority is ready with a new migration', async () => {
   await expectReady(
     await restartMajority(storeWith(created), storeWith(created, 'CREATE TABLE u (x)')),
   )
 })
 
-test.runIf(hasDriver())('a migration that fails still rejects', async () => {
+test('a migration that fails still rejects', async () => {
   const [store] = await restartMajority(storeWith(created), storeWith(created, 'DROP TABLE u'))
   await expect(store?.ready({ missingVoterMs: 0 })).rejects.toThrow('no such table')
 })

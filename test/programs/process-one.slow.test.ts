@@ -22,12 +22,14 @@ async function statusAfter(signal: string, handler = ''): Promise<number | null>
   return (await program.ended).status
 }
 
-test.runIf(hasNamespaces)('a signal ends a program that is still loading', async () => {
+test('a signal ends a program that is still loading', async ({ skip }) => {
+  skip(!hasNamespaces, 'needs PID namespaces')
   expect(await statusAfter('SIGTERM')).toBe(143)
   expect(await statusAfter('SIGINT')).toBe(130)
 })
 
-test.runIf(hasNamespaces)('a program with a handler decides itself how it ends', async () => {
+test('a program with a handler decides itself how it ends', async ({ skip }) => {
+  skip(!hasNamespaces, 'needs PID namespaces')
   const handler = "process.once('SIGTERM', () => setImmediate(() => process.exit(7)))"
   expect(await statusAfter('SIGTERM', handler)).toBe(7)
 })

@@ -1,7 +1,7 @@
 /** The spans of state machines, locks, tasks, jobs and channels. */
 import { SpanKind, SpanStatusCode } from '@opentelemetry/api'
 import { describe, expect, test } from 'vitest'
-import { alias } from '../../packages/kontiki/test/link/stores.ts'
+import { alias } from '../harness/built-stores.ts'
 import { durationMs, errorOf, Traces, timeoutMs, until } from './sdk.ts'
 import { closing, kontiki, newPlace, storeAs, type Way, ways } from './subjects.ts'
 

@@ -1,7 +1,7 @@
 /** Each way to open a store, a database or a server. Threads need the build, so all use it. */
 import { onTestFinished } from 'vitest'
 import type { Telemetry } from '../../packages/kontiki/src/index.ts'
-import { alias, directory, kontiki } from '../../packages/kontiki/test/link/stores.ts'
+import { alias, directory, kontiki } from '../harness/built-stores.ts'
 import { timeoutMs } from './sdk.ts'
 
 export { kontiki }

@@ -1,6 +1,7 @@
 /**
  * One instance of the tour's service. It has a member of the store inside its process, and with
- * that a counter, a lock, two scheduled tasks and a job queue. The tour starts this file three times.
+ * that a counter, a lock, two scheduled tasks and a job queue. The tour starts this file three
+ * times.
  */
 import { rmdirSync, rmSync } from 'node:fs'
 import { dirname } from 'node:path'

@@ -154,7 +154,8 @@ class Tour {
       running.isLeader && `${id} was the leader, so the others elect a new leader.`,
       running.hasLock && `${id} held the lock, which passes on after its ttl of ${ttl}.`,
       running.job !== null &&
-        `${id} was running the job "${running.job}", which another instance takes over after ${ttl}.`,
+        `${id} was running the job "${running.job}", ` +
+          `which another instance takes over after ${ttl}.`,
     ]
     const outage = 'No majority is left, so the service waits. No data is lost. Type start.'
     this.#event(instance, this.#paint('red', `is killed (process ${running.program.child.pid})`))

@@ -1,7 +1,7 @@
 /** What the subscribers of a channel receive, in simulated time. */
 import { textCodec } from 'kontiki'
 import { expect, test } from 'vitest'
-import { outcomeOf, publishAll, take, takeMessages } from './channels.ts'
+import { outcomeOf, publishAll, take, takeMessages } from '../../../test/harness/channels.ts'
 import { all, contentsOf, numbers, open } from './queues.ts'
 
 test.each([1, 2, 3])('subscribers get one sequence across elections, seed %i', async (seed) => {
@@ -111,7 +111,7 @@ test('a quiet channel leaves no key, and its subscriber outlasts compactions', a
   expect(await received).toEqual(['first', 'second'])
 })
 
-test('a message with an unknown outcome keeps its place, and an unsent one is dropped', async () => {
+test('a message with an unknown outcome keeps its place; an unsent one is dropped', async () => {
   const { cluster, ada, bob } = open()
   const channel = ada.channel('c')
   const received = takeMessages(3, bob.channel('c').subscribe())

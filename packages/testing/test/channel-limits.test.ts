@@ -1,7 +1,7 @@
 /** Messages cannot take the space, the memory or the turn of other calls. */
 import type { Store } from 'kontiki'
 import { expect, test } from 'vitest'
-import { outcomeOf, publishAll, takeMessages } from './channels.ts'
+import { outcomeOf, publishAll, takeMessages } from '../../../test/harness/channels.ts'
 import { numbers, open } from './queues.ts'
 
 const mebibyte = 1024 * 1024

@@ -6,9 +6,9 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import type { Admin, KontikiError } from 'kontiki'
 import { onTestFinished } from 'vitest'
+import { type AtEnd, directory, kontiki } from '../../../../test/harness/built-stores.ts'
 import { freePorts } from '../../../../test/harness/waiting.ts'
 import { libraryVersions, loadRelease } from '../../../../test/releases/libraries.ts'
-import { type AtEnd, directory, kontiki } from '../link/stores.ts'
 import { type Caller, limits, type Member, machinesOf, Service, type Start } from './service.ts'
 
 const root = join(import.meta.dirname, '../../../..')

@@ -1,9 +1,9 @@
 /** A real service with each member in a thread, which can freeze, and whose disk can be full. */
 import { join } from 'node:path'
 import type { TestContext } from 'vitest'
+import { directory } from '../../../../test/harness/built-stores.ts'
 import { SmallDisk } from '../../../../test/harness/small-disk.ts'
 import { freezeThread, writeModule } from '../link/modules.ts'
-import { directory } from '../link/stores.ts'
 import { RealService } from './real-service.ts'
 import { machinesOf } from './service.ts'
 

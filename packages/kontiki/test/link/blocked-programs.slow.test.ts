@@ -4,10 +4,10 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { directory, kontiki } from '../../../../test/harness/built-stores.ts'
 import { Program } from '../../../../test/harness/running.ts'
 import { freePorts } from '../../../../test/harness/waiting.ts'
 import { inThread, shop, writeModule } from './modules.ts'
-import { directory, kontiki } from './stores.ts'
 
 beforeAll(async () => void (await provideDriver()), 900_000)
 

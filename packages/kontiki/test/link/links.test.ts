@@ -1,8 +1,14 @@
 /** One list of tests for every kind of link to a member. */
 import { describe, expect, test } from 'vitest'
+import {
+  type AtEnd,
+  alias,
+  directory,
+  kontiki,
+  open,
+} from '../../../../test/harness/built-stores.ts'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
 import type { StoreSettings } from '../../src/index.ts'
-import { type AtEnd, alias, directory, kontiki, open } from './stores.ts'
 
 type Settings = Partial<StoreSettings<string>>
 

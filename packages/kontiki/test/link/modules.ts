@@ -3,8 +3,14 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { onTestFinished } from 'vitest'
+import {
+  type AtEnd,
+  directory,
+  kontiki,
+  library,
+  storeApi,
+} from '../../../../test/harness/built-stores.ts'
 import { waitFor } from '../../../../test/harness/waiting.ts'
-import { type AtEnd, directory, kontiki, library, storeApi } from './stores.ts'
 
 const sqliteUrl = new URL('../../../sqlite/dist/index.js', import.meta.url).href
 

@@ -1,9 +1,9 @@
 /** Which calls share a member, and what a takeover does. The calls use the real socket. */
 import { rmSync } from 'node:fs'
 import { expect, onTestFinished, test } from 'vitest'
+import { alias, directory, kontiki, open, storeApi } from '../../../../test/harness/built-stores.ts'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
 import type { StoreSettings } from '../../src/index.ts'
-import { alias, directory, kontiki, open, storeApi } from './stores.ts'
 
 function counter(version: number) {
   return kontiki.defineMachine({

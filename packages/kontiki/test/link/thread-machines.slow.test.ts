@@ -6,6 +6,7 @@ import { fileURLToPath } from 'node:url'
 import type { Worker } from 'node:worker_threads'
 import { beforeAll, expect, expectTypeOf, onTestFinished, test, vi } from 'vitest'
 import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { directory, kontiki, library } from '../../../../test/harness/built-stores.ts'
 import { runNode } from '../../../../test/harness/running.ts'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
 import { openDriver } from '../../../sqlite/src/engine/driver.ts'
@@ -15,7 +16,6 @@ import { decodeError, encodeError } from '../../src/library/thread-messages.ts'
 import { decodeRecords } from '../../src/replica/replay-records.ts'
 import { readReplayRecords } from '../../src/storage/index.ts'
 import { compiled, freezeThread, inThread, shop, writeModule } from './modules.ts'
-import { directory, kontiki, library } from './stores.ts'
 
 beforeAll(async () => void (await provideDriver()), 900_000)
 

@@ -3,11 +3,17 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Worker } from 'node:worker_threads'
 import { expect, test } from 'vitest'
+import {
+  directory,
+  kontiki,
+  library,
+  open as openStore,
+  storeApi,
+} from '../../../../test/harness/built-stores.ts'
 import { runNode } from '../../../../test/harness/running.ts'
 import { waitFor } from '../../../../test/harness/waiting.ts'
 import { collectWarnings } from '../../../../test/harness/warnings.ts'
 import type { StoreSettings } from '../../src/index.ts'
-import { directory, kontiki, library, open as openStore, storeApi } from './stores.ts'
 
 function open<Value>(settings: Partial<StoreSettings<Value>> = {}) {
   const place = { id: 'a', servers: { a: '127.0.0.1:0' }, thread: true }

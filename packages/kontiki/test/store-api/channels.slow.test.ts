@@ -4,11 +4,11 @@ import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { expect, onTestFinished, test } from 'vitest'
+import { alias, directory, kontiki, open, storeApi } from '../../../../test/harness/built-stores.ts'
+import { publishAll, take, takeMessages } from '../../../../test/harness/channels.ts'
 import { freePorts } from '../../../../test/harness/waiting.ts'
 import { loadRelease } from '../../../../test/releases/libraries.ts'
-import { publishAll, take, takeMessages } from '../../../testing/test/channels.ts'
 import { type AccessChange, keysWithPrefix } from '../../src/store/index.ts'
-import { alias, directory, kontiki, open, storeApi } from '../link/stores.ts'
 
 async function newPlace() {
   const [port] = await freePorts(1)

@@ -2,11 +2,17 @@
 import { execFileSync } from 'node:child_process'
 import { connect as connectTo, createServer, type Socket } from 'node:net'
 import { expect, onTestFinished, test, vi } from 'vitest'
+import {
+  directory,
+  kontiki,
+  library,
+  open,
+  storeApi,
+} from '../../../../test/harness/built-stores.ts'
 import { Program } from '../../../../test/harness/running.ts'
 import { requireLinux } from '../../../../test/harness/systems.ts'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
 import type { Store } from '../../src/index.ts'
-import { directory, kontiki, library, open, storeApi } from '../link/stores.ts'
 
 const healthy = { ok: true, reason: null }
 

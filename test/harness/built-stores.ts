@@ -3,13 +3,15 @@ import { mkdtempSync, rmSync, symlinkSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { onTestFinished } from 'vitest'
-import type { StoreSettings } from '../../src/index.ts'
+import type { StoreSettings } from '../../packages/kontiki/src/index.ts'
 
-export const library = new URL('../../dist/index.js', import.meta.url).href
-export const kontiki = (await import(library)) as typeof import('../../src/index.ts')
+export const library = new URL('../../packages/kontiki/dist/index.js', import.meta.url).href
+export const kontiki = (await import(
+  library
+)) as typeof import('../../packages/kontiki/src/index.ts')
 export const storeApi = (await import(
-  new URL('../../dist/store-api/index.js', import.meta.url).href
-)) as typeof import('../../src/store-api/index.ts')
+  new URL('../../packages/kontiki/dist/store-api/index.js', import.meta.url).href
+)) as typeof import('../../packages/kontiki/src/store-api/index.ts')
 
 /** A concurrent test passes the `onTestFinished` of its context to the functions of this file. */
 export type AtEnd = typeof onTestFinished

@@ -2,22 +2,18 @@
 import { sqliteTable, text } from 'drizzle-orm/sqlite-core'
 import * as kysely from 'kysely'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
-import { openStore, type Telemetry } from '../../packages/kontiki/src/index.ts'
-import { drizzle } from '../../packages/sqlite/src/drizzle.ts'
+import { errorOf, Traces } from '../../../test/traces/sdk.ts'
+import { closing, newPlace } from '../../../test/traces/subjects.ts'
+import { openStore, type Telemetry } from '../../kontiki/src/index.ts'
+import { drizzle } from '../src/drizzle.ts'
 import {
   type Database,
   defineDatabase,
   knexConfig,
   kyselyDialect,
   prismaAdapter,
-} from '../../packages/sqlite/src/index.ts'
-import {
-  loadLibraries,
-  prismaSchema,
-  type Untyped,
-} from '../../packages/sqlite/test/orm-libraries.ts'
-import { errorOf, Traces } from './sdk.ts'
-import { closing, newPlace } from './subjects.ts'
+} from '../src/index.ts'
+import { loadLibraries, prismaSchema, type Untyped } from './orm-libraries.ts'
 
 let libraries: Untyped
 
