@@ -1,0 +1,104 @@
+/**
+ * Finds the writes that have overtaken the first query of a subscription. Only their timestamps can
+ * tell them from older writes. In case of doubt a write counts as new, so that none is missed.
+ */
+import { type QuerySettings, withoutRequestSpans } from '../../library/index.ts'
+import { defaultRange, type KeyRange, rangeWithExpiries } from '../../store/index.ts'
+import { type StoreConnection, unexpected } from '../connection/connection.ts'
+import { StoreError } from '../connection/errors.ts'
+import { decodeBatch, keyTtlMs, type MessageBatch } from './layout.ts'
+import { readStats } from './stats.ts'
+
+/** The clock of another host is assumed to be behind by this much. A larger skew is measured. */
+const assumedSkewMs = 500
+
+/**
+ * A write that was sent before a subscription can be committed after one that was sent later. So
+ * the search goes back to a write that is older by this much, which also covers an election.
+ */
+const writeDelayMs = 2000
+
+/** A search of the revisions from `first` to before `end`. */
+interface Search {
+  readonly connection: StoreConnection
+  readonly keys: KeyRange
+  readonly settings: QuerySettings
+  readonly first: number
+  readonly end: number
+  /** The time of the call of `subscribe` on the wall clock. */
+  readonly subscribedAt: number
+  /** The same time on the monotonic clock. */
+  readonly calledAtMs: number
+}
+
+/** Returns by how many milliseconds a write certainly precedes the subscription. */
+type AgeOf = (batch: MessageBatch) => number
+
+/** Returns `end` if there is no new write. Throws `compacted` if one may have left the history. */
+export async function findFirstNewWrite(search: Search): Promise<number> {
+  const { runtime } = search.connection
+  const skewMs = await measureSkew(search)
+  const ageOf: AgeOf = ({ sentAt, host }) => {
+    const marginMs = host === runtime.instance?.host ? 0 : assumedSkewMs
+    return search.subscribedAt - sentAt - skewMs - marginMs
+  }
+  // A search backwards stops where the key has expired, so it cannot cover a longer wait.
+  const mayHaveExpired = runtime.now() - search.calledAtMs >= keyTtlMs
+  const from = mayHaveExpired ? search.first : await skipBackwards(search, ageOf)
+  return await scanForwards(search, ageOf, from)
+}
+
+/**
+ * Returns how far the last sender's clock may be behind ours. The key's expiry tells how long ago
+ * the cluster stored that write. Latency adds to the result, so a small one counts as 0.
+ */
+async function measureSkew({ connection, keys, settings }: Search): Promise<number> {
+  const read = () => connection.range({ ...rangeWithExpiries, keys }, settings)
+  const { entries, dateMs } = await withoutRequestSpans(read)
+  const [last] = entries
+  if (last?.expiresAt === undefined || dateMs === undefined) return 0
+  const storedAgoMs = dateMs - (last.expiresAt - keyTtlMs)
+  const skewMs = connection.runtime.wallClock() - storedAgoMs - decodeBatch(last).sentAt
+  return skewMs > assumedSkewMs ? skewMs : 0
+}
+
+/** Returns a revision before the channel's recent writes, without reading its whole history. */
+async function skipBackwards(search: Search, ageOf: AgeOf): Promise<number> {
+  const { connection, settings, first } = search
+  let revision = search.end
+  for (let step = 0; revision > first; step = 4 * step + 4) {
+    const write = await lastWriteBefore(search, revision)
+    if (write === undefined || write.modRevision < first) break
+    const ageMs = ageOf(decodeBatch(write))
+    if (ageMs > writeDelayMs) break
+    const { compactRevision } = await readStats(connection, settings)
+    if (write.modRevision <= compactRevision) {
+      if (ageMs <= 0) throw new StoreError('compacted')
+      break
+    }
+    revision = Math.max(first, compactRevision + 1, write.createRevision, write.modRevision - step)
+  }
+  return revision
+}
+
+async function scanForwards(search: Search, ageOf: AgeOf, revision: number): Promise<number> {
+  const { connection, keys, settings, end } = search
+  for (let from = { revision, skip: 0 }; from.revision < end; ) {
+    const result = await connection.askQuietly({ kind: 'changes', keys, from }, settings)
+    if (result.kind !== 'changes') return unexpected(result)
+    const isOtherCluster = result.revision < end - 1
+    if (isOtherCluster) throw new StoreError('compacted')
+    for (const change of result.changes) {
+      const isNew = change.createRevision !== 0 && ageOf(decodeBatch(change)) <= 0
+      if (isNew) return Math.min(change.modRevision, end)
+    }
+    from = result.next
+  }
+  return end
+}
+
+async function lastWriteBefore({ connection, keys, settings }: Search, revision: number) {
+  const query = { ...defaultRange, keys, revision: revision - 1 }
+  const result = await connection.askQuietly(query, settings)
+  return result.kind === 'range' ? result.entries[0] : unexpected(result)
+}
