@@ -69,6 +69,31 @@ describe('a broadcast', () => {
     expect(new Set(answers)).toEqual(new Set(['a', Buffer.from('b')]))
   })
 
+  test('collects all acknowledgements in a server that has just started', async () => {
+    const { store, a, b } = await startPair()
+    for (const { client } of [a, b]) client.on('ask', (answer) => answer('yes'))
+    const io = new Server({ adapter: createAdapter(store) })
+    expect(await io.timeout(30_000).emitWithAck('ask')).toEqual(['yes', 'yes'])
+  })
+
+  test.each(['starts', 'leaves'])('is acknowledged while another server %s', async (change) => {
+    const { store, a, b } = await startPair()
+    const asked = [a, b].map(({ client }) => {
+      return new Promise<(answer: string) => void>((resolve) => client.once('ask', resolve))
+    })
+    const third = new Server({ adapter: createAdapter(store) })
+    if (change === 'leaves') {
+      // An unanswered request keeps the leaving server subscribed.
+      await third.fetchSockets()
+      third.serverSideEmit('unanswered', () => {})
+      void third.sockets.adapter.close()
+      await waitFor('it has left', async () => (await a.io.sockets.adapter.serverCount()) === 2)
+    }
+    const answers = a.io.timeout(10_000).emitWithAck('ask')
+    for (const answer of await Promise.all(asked)) answer('yes')
+    expect(await answers).toEqual(['yes', 'yes'])
+  })
+
   test('that is too large or cannot be encoded does not affect the next one', async () => {
     const { a, b } = await startPair()
     expect(() => a.io.emit('invalid', 1n)).toThrow(/BigInt/)
@@ -185,6 +210,22 @@ test('a broadcast has a span, and heartbeats have none', async () => {
   await io.close()
   const names = exporter.getFinishedSpans().map(({ name }) => name)
   expect(names).toEqual(['publish'])
+})
+
+test('a server that has fallen behind the history continues with new messages', async () => {
+  const store = await openMemoryStore()
+  const channel = store.channel<null>('socket.io')
+  const gap = Object.assign(new Error('a gap'), { code: 'compacted' })
+  vi.spyOn(channel, 'subscribe').mockImplementationOnce(async function* () {
+    // The store does not have this id, so resuming after it would fail for ever.
+    yield { id: '1000000', message: null }
+    throw gap
+  })
+  const a = await startServer({ channel: () => channel as never })
+  const b = await startServer(store)
+  expect(a.errors).toEqual([gap])
+  b.io.emit('news')
+  expect(await a.received(1)).toEqual([['news']])
 })
 
 test('wrong settings and connection state recovery are refused', async () => {

@@ -37,7 +37,7 @@ export class NamespaceAdapter extends ClusterAdapter implements Receiver {
   }
 
   override async serverCount(): Promise<number> {
-    return 1 + this.#relay.peerCount
+    return 1 + (await this.#relay.countPeers(requestTimeoutMs))
   }
 
   receive(from: string, { type, nsp, data }: Message): void {
@@ -98,7 +98,8 @@ export class NamespaceAdapter extends ClusterAdapter implements Receiver {
 
   /** Sends a broadcast that expects acknowledgements. The result, an offset, is not used. */
   protected doPublish({ uid: _, ...message }: ClusterMessage): Promise<string> {
-    this.#relay.send(message)
+    const flags = 'data' in message && 'opts' in message.data ? message.data.opts.flags : undefined
+    this.#relay.sendWithAck(message, flags?.timeout)
     return Promise.resolve('')
   }
 

@@ -30,11 +30,43 @@ export class Peers {
   readonly #lastSeen = new Map<string, number>()
   readonly #requests = new Map<string, Request>()
   readonly #outcomes = new Set<Promise<Outcome>>()
+  /** For each broadcast that waits for acknowledgements, the peers that Socket.IO has counted. */
+  readonly #counted = new Map<string | undefined, ReadonlySet<string>>()
+  readonly #onDiscovered = new Set<() => void>()
   #heartbeats = 0
   #isDiscovered = false
 
   get count(): number {
     return this.#lastSeen.size
+  }
+
+  /** Resolves with the number of peers as soon as they are known, or after the timeout. */
+  async countWhenDiscovered(timeoutMs: number): Promise<number> {
+    if (this.#isDiscovered) return this.count
+    return await new Promise((resolve) => {
+      const end = (): void => {
+        this.#onDiscovered.delete(end)
+        clearTimeout(timer)
+        resolve(this.count)
+      }
+      const timer = setTimeout(end, timeoutMs)
+      this.#onDiscovered.add(end)
+    })
+  }
+
+  /**
+   * Records whose acknowledgements a broadcast waits for. Socket.IO expects an exact number of
+   * servers. So the response of one that is starting or leaving would cause a timeout, or would
+   * take the place of another server's response.
+   */
+  expectAcknowledgements(requestId: string, timeoutMs: number | undefined): void {
+    if (!this.#isDiscovered) return
+    this.#counted.set(requestId, new Set(this.#lastSeen.keys()))
+    setTimeout(() => this.#counted.delete(requestId), timeoutMs).unref()
+  }
+
+  isCounted(peer: string, requestId: string | undefined): boolean {
+    return (this.#counted.get(requestId) ?? this.#lastSeen).has(peer)
   }
 
   add(peer: string): void {
@@ -101,6 +133,7 @@ export class Peers {
 
   #endDiscovery(): void {
     this.#isDiscovered = true
+    for (const end of this.#onDiscovered) end()
     for (const [id, request] of this.#requests) this.#send(id, request)
   }
 

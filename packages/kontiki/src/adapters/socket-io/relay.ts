@@ -57,8 +57,8 @@ export class Relay {
     void this.#sendHeartbeats()
   }
 
-  get peerCount(): number {
-    return this.#peers.count
+  countPeers(timeoutMs: number): Promise<number> {
+    return this.#peers.countWhenDiscovered(timeoutMs)
   }
 
   attach(namespace: string, receiver: Receiver): void {
@@ -81,6 +81,12 @@ export class Relay {
   /** Sends a message to all peers. Throws only if the message cannot be encoded. */
   send(message: Message): void {
     this.#publish(null, message).catch(this.#report)
+  }
+
+  /** Sends a broadcast. Its namespace receives the acknowledgements of the current peers. */
+  sendWithAck(message: Message, timeoutMs: number | undefined): void {
+    this.send(message)
+    this.#peers.expectAcknowledgements(message.data?.requestId ?? '', timeoutMs)
   }
 
   /** Sends a request to all peers, and collects their responses. */
@@ -180,6 +186,11 @@ export class Relay {
       case MessageType.FETCH_SOCKETS_RESPONSE:
       case MessageType.SERVER_SIDE_EMIT_RESPONSE:
         this.#peers.receiveResponse(from, message.data ?? {})
+        break
+      case MessageType.BROADCAST_CLIENT_COUNT:
+      case MessageType.BROADCAST_ACK:
+        if (!this.#peers.isCounted(from, message.data?.requestId)) break
+        this.#namespaces.get(message.nsp)?.receive(from, message)
         break
       default: {
         const receiver = this.#namespaces.get(message.nsp)
