@@ -288,8 +288,13 @@ export class Host {
   #followLeader(): void {
     const { leaderId: id, addresses } = this.member.status()
     if (id !== null) this.client.follow({ id, address: addresses[id] ?? '' })
-    // With discovery, addresses change. Replace the client's list, so that it tries no old ones.
-    if (this.discovery !== null) this.client.useServers(Object.values(addresses))
+    this.#updateClientAddresses()
+  }
+
+  /** With discovery, addresses change. Replaces the client's list, so that it tries no old ones. */
+  #updateClientAddresses(): void {
+    if (this.discovery === null) return
+    this.client.useServers(Object.values(this.member.status().addresses))
   }
 
   /** Checks clocks, warnings and features. Runs in each new term, and at regular intervals. */
@@ -297,6 +302,7 @@ export class Host {
     if (this.#state !== 'running') return
     const { replica } = this.member
     const leaderId = replica === null ? null : leaderIdOf(replica.state)
+    this.#updateClientAddresses()
     this.wallClock.check()
     this.#writeSpace.check()
     this.#warnings.checkLeader(this.member, leaderId !== null)
