@@ -3,7 +3,14 @@
  * contain any character, so each rule needs much more evidence than a leading `#`, `/` or `$`.
  */
 
-const commentPatterns = [/^(#|\/[/*]|;|--|<!--).*\s/, /^#+[\da-f]+$/, /^#+[a-z_.-]+$/]
+const commentPatterns = [
+  /^(#|\/[/*]|;|--|<!--).*\s/,
+  /^#+[\da-f]+$/,
+  /^#+[a-z_.-]+$/,
+  // A disabled line of an environment file, and text in a language that has no spaces.
+  /^#+[A-Z]{2,}(_[A-Z\d]{2,})+=/,
+  /^#.*\p{Other_Letter}{2}/u,
+]
 
 const pathPatterns = [
   /^\/(app|data|etc|home|mnt|nix|opt|root|run|srv|tmp|usr|var|Users|Volumes)\//,
@@ -11,15 +18,23 @@ const pathPatterns = [
   /^(?=.*\/)~?[a-z\d_./-]+$/,
   /^(?=.*[_. -])(~|\.{0,2}|\$[A-Z_]+)(\/[\w. -]+){2,}\/?$/,
   /^([A-Za-z]:|\.{1,2}|\\)([\\/][\w. -]+){2,}$/,
+  /^[\w./\\-]+\.(txt|env|pem|json|ya?ml)$/,
 ]
 
 /** Such as `op://vault/item` and `arn:aws:...`, which a platform should have resolved. */
-const referencePatterns = [/^[a-z][a-z\d+]+:\/\/[\w./-]{3}/, /^(arn|file|vault):[\w./:-]{8}/]
+const referencePatterns = [
+  /^[a-z][a-z\d+]+:\/\/[\w./-]{3}/,
+  /^(arn|file|vault):[\w./:-]{8}/,
+  /^@Microsoft\.KeyVault\(/,
+]
 
 const unexpandedPatterns = [
   /^(\$[({]|\{\{|[`<]).*\s/,
-  /^(\$[({]|\{\{|<)[\w.:/?<-]+[)}>]+$/,
-  /^[$%][A-Z_]+%?$/,
+  /^(\$[({]<?|\{\{|<)\$?[\w.:/?<-]+[)}>]+$/,
+  /^[$%][A-Z\d_]+%?$/,
+  // A variable at the start of a path, in a shell, on Windows or in a unit of systemd.
+  /^(\$[A-Z_]+|\$[({]\w+[)}]|%[A-Z_]+%|%[a-zA-Z])([\\/][\w.-]+)+$/,
+  /^process\.env\b/,
 ]
 
 const assignmentPatterns = [
@@ -65,10 +80,12 @@ const typicalWords = new RegExp(
 /** Random text switches between digits, small letters and capitals at least this often. */
 const randomSwitchesMin = 8
 
+const camelCaseWords = /^[a-z]*([A-Z][a-z]+)+[\d!]*$/
+
 function isPlaceholder(text: string): boolean {
   // A label does not weaken a random secret, as in `kontiki-prod-9f86d081...`.
   const switches = text.match(/\d(?=[a-zA-Z])|[a-zA-Z](?=\d)|[a-z](?=[A-Z])/g) ?? []
-  if (switches.length >= randomSwitchesMin) return false
+  if (switches.length >= randomSwitchesMin && !camelCaseWords.test(text)) return false
   return certainWords.test(text) || (text.match(typicalWords) ?? []).length >= 2
 }
 

@@ -72,6 +72,8 @@ const mistakes: Record<string, string[]> = {
     '// rotated on 2026-03-01 by the on-call team',
     '; managed by Ansible - do not edit',
     `#${hex}`,
+    `#KONTIKI_SECRET=${hex}`,
+    '#本番クラスタの共有鍵です。変更するときは運用チームに連絡してください',
   ],
   'a path': [
     '/var/run/secrets/kontiki/cluster-secret',
@@ -82,10 +84,13 @@ const mistakes: Record<string, string[]> = {
     'projects/123456789/secrets/shop/versions/1',
     'C:\\ProgramData\\Shop\\credentials.txt',
     `/nix/store/${hex}-shop`,
+    'config/Credentials/Shop/Staging.txt',
+    'shop-staging-shared-credential.txt',
   ],
   'a reference that was not resolved': [
     'op://Infrastructure/Shop/credential',
     'arn:aws:secretsmanager:eu-north-1:123456789012:secret:shop-a1B2c3',
+    `@Microsoft.KeyVault(SecretUri=https://shop.example.com/secrets/raft/${hex})`,
   ],
   'a variable or command that was not expanded': [
     '$(cat /run/secrets/kontiki_secret)',
@@ -94,6 +99,13 @@ const mistakes: Record<string, string[]> = {
     `\${SHOP_STAGING_SHARED_CREDENTIAL}`,
     '$SHOP_STAGING_SHARED_RAFT_CREDENTIAL',
     '%SHOP_STAGING_SHARED_CREDENTIAL%',
+    '$SHOP_STAGING_SHARED_CREDENTIAL_V2',
+    '$CREDENTIALS_DIRECTORY/shop-staging',
+    `\${CREDENTIALS_DIRECTORY}/shop-staging`,
+    '$(<$CREDENTIALS_DIRECTORY/shop-staging)',
+    '%d/shop-staging-shared-credential',
+    '%APPDATA%\\Shop\\Credentials\\Staging',
+    'process.env.SHOP_STAGING_CREDENTIAL',
     '{{ .Values.shop.credential | quote }}',
   ],
   'a line of a configuration file': [
@@ -108,6 +120,7 @@ const mistakes: Record<string, string[]> = {
     'please-change-me-before-going-live',
     'YOUR_32_CHARACTER_SECRET_GOES_HERE',
     'MySuperSecretPasswordForTheShop2026',
+    'ThisIsMyVeryLongSecretKeyForTheClusterOfMyShop',
   ],
   'a simple pattern': [
     'x'.repeat(32),
