@@ -12,15 +12,21 @@ function requiredInProduction(name: string): string | undefined {
   return env[name]
 }
 
-/** Random bytes in hexadecimal, or 32 of them in base64. */
-const randomText = /^([\da-f]{32,}|[\da-z+/]{43}=)$/i
+/** Unlike words, random text often switches between digits, small letters and capitals. */
+function looksRandom(text: string): boolean {
+  const switches = text.match(/\d(?=\D)|\D(?=\d)|[a-z](?=[A-Z])/g) ?? []
+  const repeatsItself = /(.{12}).*\1/.test(text)
+  const isCamelCase = /^[a-z]*([A-Z][a-z]+)+\d*$/.test(text)
+  const isPath = /^[~.]*\/[a-z]{3,}\//.test(text)
+  return /^\S{32,}$/.test(text) && switches.length >= 5 && !(repeatsItself || isCamelCase || isPath)
+}
 
 /** Refuses a placeholder, a path or a comment, which would otherwise work as a public secret. */
 function secret(name: string): string | undefined {
   const text = requiredInProduction(name)
-  // The cluster has two secrets during a rotation.
-  const secrets = text?.trim().split(/\s*[,\n]\s*/) ?? []
-  if (secrets.every((one) => randomText.test(one))) return text
+  // The cluster has two secrets during a rotation, and a long secret can be wrapped.
+  const secrets = text?.replace(/\s*\n\s*/g, '').split(',') ?? []
+  if (secrets.every((one) => looksRandom(one.trim()))) return text
   throw new Error(`${name} must be random; create it with: openssl rand -hex 32`)
 }
 

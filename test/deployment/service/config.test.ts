@@ -1,5 +1,5 @@
 /** The example service does not start without real secrets. */
-import { randomBytes } from 'node:crypto'
+import { createHash, randomBytes } from 'node:crypto'
 import { expect, onTestFinished, test, vi } from 'vitest'
 
 const path = '../../../examples/service/src/config.ts'
@@ -23,6 +23,10 @@ async function configWith(variables: NodeJS.ProcessEnv) {
 test.each([
   undefined,
   '',
+  'ThisIsMyVeryLongSecretKeyForTheShop',
+  '/run/secrets/k8s/shop2/v1/cluster-secret',
+  '0'.repeat(64),
+  '0123456789abcdef'.repeat(4),
   'replace-this-with-the-output-of-openssl-rand',
   '/run/secrets/kontiki/production/secret',
   '$(cat /run/secrets/kontiki-cluster-secret)',
@@ -35,7 +39,15 @@ test.each([
 })
 
 test('random secrets are accepted, also two during a rotation', async () => {
-  for (const text of [`${hex}\r\n`, `${hex}, ${randomBytes(32).toString('base64')}`]) {
+  const bytes = createHash('sha512').update('seed').digest()
+  const texts = [
+    `${hex}\r\n`,
+    `${hex}, ${bytes.toString('base64', 0, 32)}`,
+    `${bytes.toString('base64', 0, 48)}\n${bytes.toString('base64', 48)}\n`,
+    bytes.toString('base64url', 0, 24),
+    '7c9e6679-7425-40de-944b-e07fc1f90ae7',
+  ]
+  for (const text of texts) {
     expect((await configWith({ KONTIKI_SECRET: text })).cluster.secret).toBe(text)
   }
 })

@@ -39,7 +39,7 @@ export class Fleet {
       DISCOVER: this.addresses.join(),
       LISTEN: this.addresses[instance],
       KONTIKI_SECRET: secret,
-      SESSION_SECRET: 'fedcba9876543210'.repeat(2),
+      SESSION_SECRET: 'c41f9a07e6b2d8533a7c10fe94d5b826',
       PAYMENTS_URL: `${this.#paymentsUrl}/${instance}`,
       REQUESTS_PER_MINUTE: '10000',
       DRAIN_MS: '3000',
