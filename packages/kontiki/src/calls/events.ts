@@ -24,6 +24,9 @@ const minorWarnings: ReadonlySet<string> = new Set([
 /** The minimum interval between two process warnings with the same code. */
 const repeatIntervalMs = 60 * 60_000
 
+/** The warnings of TLS that recur for as long as some program has the wrong credentials. */
+const failedConnection = /^(refused a connection|client certificate|cannot connect)/
+
 export class PortableEmitter {
   /** When each code was last passed to `process.emitWarning`. */
   readonly #warnedAt = new Map<string, number>()
@@ -70,10 +73,11 @@ export class PortableEmitter {
 
   #warnProcess({ code, text }: ServerEvents['warning']): void {
     if (minorWarnings.has(code)) return
-    const elapsedMs = Math.abs(Date.now() - (this.#warnedAt.get(code) ?? -Infinity))
-    // TLS limits each kind of its warnings itself. A refused connection must not hide an expiry.
-    if (code !== 'CERTIFICATE' && elapsedMs < repeatIntervalMs) return
-    this.#warnedAt.set(code, Date.now())
+    // TLS itself limits the warnings about its files. A failed connection must not hide those.
+    if (code !== 'CERTIFICATE' || failedConnection.test(text)) {
+      if (Math.abs(Date.now() - (this.#warnedAt.get(code) ?? -Infinity)) < repeatIntervalMs) return
+      this.#warnedAt.set(code, Date.now())
+    }
     const details = { type: 'KontikiWarning', code: `KONTIKI_${code}` }
     // `process` is undefined in a browser.
     globalThis.process?.emitWarning?.(printable(text), details)

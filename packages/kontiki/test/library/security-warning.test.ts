@@ -103,8 +103,10 @@ class Emitter extends PortableEmitter {
 test('a refused connection does not hide the process warning about an expiry', () => {
   const warnings = collectWarnings()
   const emitter = new Emitter()
-  for (const text of ['refused', 'expires']) emitter.warn('CERTIFICATE', text)
-  expect(warnings).toEqual(['refused', 'expires'])
+  const refusal = 'refused a connection from 127.0.0.1: it has another secret'
+  const expiries = ['tls.crt', 'ca.crt'].map((path) => `the certificate ${path} expires`)
+  for (const text of [refusal, refusal, ...expiries, refusal]) emitter.warn('CERTIFICATE', text)
+  expect(warnings).toEqual([refusal, ...expiries])
 })
 
 test('a problem that returns after an hour is printed again', () => {
