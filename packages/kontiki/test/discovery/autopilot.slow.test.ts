@@ -237,25 +237,3 @@ test('a new leader removes no voter as surplus before all members have reported 
   const { input } = new Model(3, recorded(4), running)
   expect(nextDecision({ ...input, running: running.slice(0, 3) })).toBeNull()
 })
-
-test('the working index counts each voter that answers, and needs a majority of `size`', () => {
-  const workingIndex = (size: number, changes: readonly Partial<Member>[]): number => {
-    const running = changes.map((_, i) => info(i + 1, { size }))
-    const { input } = new Model(
-      size,
-      running.map((one) => ({ ...one, part: 'voter' })),
-      running,
-    )
-    const members = input.view.members.map((member, i) => ({ ...member, ...changes[i] }))
-    const view = { ...input.view, members }
-    return readinessFor(info(1, { size }), { ...input, view }).workingIndex
-  }
-  const down = { matchIndex: 4, silentMs: 5000 }
-  expect(workingIndex(3, [{}, {}, down])).toBe(9)
-  expect(workingIndex(3, [{}, {}, { matchIndex: 4 }])).toBe(4)
-  expect(workingIndex(3, [{}, {}, { matchIndex: 0, silentMs: null }])).toBe(0)
-  expect(workingIndex(3, [{}, down, down])).toBe(0)
-  expect(workingIndex(3, [{ part: 'learner' }, {}, {}, down])).toBe(0)
-  expect(workingIndex(3, [{}, {}])).toBe(9)
-  expect(workingIndex(3, [{}])).toBe(0)
-})

@@ -2,6 +2,7 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { later } from '../../src/library/directory-holder.ts'
 import { findDifferingSetting, identityOf } from '../../src/library/shared-identity.ts'
+import { sendRequest } from '../../src/link/host-link.ts'
 import { Attachment, connectInProcess, type HostLink, Workers } from '../../src/link/index.ts'
 import type { Features } from '../../src/state-machine/index.ts'
 
@@ -188,4 +189,19 @@ test('a setting that the release of the holder does not know is no difference', 
   const { clusterId: _, ...settings } = own.settings
   expect(findDifferingSetting(own, { ...own, settings })).toBeNull()
   expect(findDifferingSetting(own, identity)).toBe('clusterId')
+})
+
+test.each([0, 60_000, undefined])("the holder uses a worker's missingVoterMs of %s", (limitMs) => {
+  const ready = vi.fn(() => ({ cancel: () => {} }))
+  const host = { ready, member: { status: () => ({}) } }
+  const holder = new Workers(host as never, { identity, expected: null, later })
+  const defer = (callback: () => void) => void setTimeout(callback, 0)
+  const link: HostLink = {
+    pid: 1,
+    connect: (events) => connectInProcess(holder.accept, events, defer),
+  }
+  const ignored = { opened: () => {}, frame: () => {}, closed: () => {} }
+  sendRequest(link, { kind: 'ready', missingVoterMs: limitMs }, ignored)
+  pass()
+  expect(ready.mock.calls).toEqual([[Infinity, expect.any(Function), limitMs]])
 })
