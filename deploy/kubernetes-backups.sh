@@ -35,6 +35,9 @@ start_temporary_pod() {
     value=$(field "template.spec.$key")
     inherited+="\"$key\": ${value:-null}, "
   done
+  # The service account may have the secret that is needed to pull the image.
+  value=$(field template.spec.serviceAccountName)
+  inherited+="\"serviceAccountName\": \"${value:-default}\", "
   temporary_pod=$(kubectl create -o name -f - <<END
 { "apiVersion": "v1", "kind": "Pod", "metadata": { "generateName": "$name-backups-" },
   "spec": { $inherited "restartPolicy": "Never", "activeDeadlineSeconds": 7200,
@@ -135,10 +138,20 @@ replace_volumes() {
   kubectl scale statefulset "$name" --replicas "$replicas"
 }
 
+# With a fixed list, a further pod could not start, and a listed one would get no data.
+check_replicas() {
+  local replicas=$1 servers equal_signs
+  [[ $replicas =~ ^[1-9][0-9]?$ ]] || fail 'REPLICAS must be a number from 1 to 99'
+  servers=$(field 'template.spec.containers[0].env[?(@.name=="KONTIKI_SERVERS")].value')
+  equal_signs=${servers//[^=]/}
+  [ -z "$equal_signs" ] || ((replicas == ${#equal_signs})) ||
+    fail "REPLICAS must be ${#equal_signs}, the number of servers in KONTIKI_SERVERS"
+}
+
 restore() {
   local file=$1 replicas=$2 mount_path place answer
   [ -f "$file" ] || fail "$file is not a file"
-  [[ $replicas =~ ^[1-9][0-9]?$ ]] || fail 'REPLICAS must be a number from 1 to 99'
+  check_replicas "$replicas"
   mount_path=$(field 'template.spec.containers[0].volumeMounts[?(@.name=="data")].mountPath')
   [ -n "$mount_path" ] || fail "the first container of $name has no volume named data"
   [ "$(field persistentVolumeClaimRetentionPolicy.whenScaled)" != Delete ] ||
