@@ -95,6 +95,7 @@ metadata:
 spec:
   serviceName: app-members
   # Three pods vote. The fourth keeps the majority if an update stops a pod while another is down.
+  # Each pod needs its own node. With only three nodes, the fourth pod blocks all updates.
   # To run three pods, or to survive the loss of any zone, see "How many pods" in the guide.
   replicas: 4
   # An instance alone never becomes ready, so OrderedReady would never start the second pod.
