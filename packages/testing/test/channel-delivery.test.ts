@@ -161,6 +161,21 @@ test('a signal ends a subscription, also inside a write', async () => {
   await expect(subscription.next()).rejects.toBe('enough')
 })
 
+test.each([false, true])('a waiting subscription can be ended; cut off: %s', async (isCutOff) => {
+  const { cluster, ada } = open()
+  if (isCutOff) cluster.partition(['ada'])
+  const stop = new AbortController()
+  const returned = ada.channel('c').subscribe()
+  const thrown = ada.channel('c').subscribe()
+  const aborted = ada.channel('c').subscribe({ signal: stop.signal })
+  const waits = Promise.all([returned.next(), thrown.next(), aborted.next().catch(String)])
+  await cluster.run(2000)
+  await returned.return()
+  await expect(thrown.throw('destroyed')).rejects.toBe('destroyed')
+  stop.abort('enough')
+  expect(await waits).toEqual([{ done: true }, { done: true }, 'enough'])
+})
+
 test('channels with similar or odd names stay apart', async () => {
   const { ada } = open()
   const names = ['a', 'a/', 'a/v1', 'a%2F', 'A', '..', '__proto__', '\0\n', '🌊'.repeat(64)]
@@ -176,10 +191,10 @@ test('invalid names, ids and messages are refused, and affect no other message',
     expect(() => store.channel(name as string)).toThrow(/name/)
   }
   const channel = store.channel('c')
-  for (const after of ['', 'abc', -1, 1.5, '1-', '9'.repeat(16), null, {}]) {
+  for (const after of ['', 'abc', -1, 1.5, '1-', '9'.repeat(16), {}]) {
     expect(() => channel.subscribe({ after: after as string })).toThrow(/id of a message/)
   }
-  const subscription = channel.subscribe()
+  const subscription = channel.subscribe({ after: null })
   const changed = { text: '"],\ud800' }
   const messages = [null, undefined, 1n, new Date(), Buffer.of(1), changed]
   const outcomes = Promise.all(messages.map((one) => outcomeOf(channel.publish(one))))

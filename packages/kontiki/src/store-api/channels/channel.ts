@@ -8,6 +8,7 @@ import {
   checkSignal,
   knownOptions,
   type OperationSettings,
+  onAbort,
   operationOptions,
   paceMethods,
   quoted,
@@ -18,6 +19,7 @@ import { bytesOf, type StoreConnection } from '../connection/connection.ts'
 import { StoreError } from '../connection/errors.ts'
 import { optional } from '../keys/keyspace.ts'
 import { checkIdentifier } from '../queues/settings.ts'
+import { consumerHasLeft, interruptible } from './interruptible.ts'
 import { decodeBatch, keyOfChannel, messageId, type Position, positionAfter } from './layout.ts'
 import type { Outbox } from './outbox.ts'
 import { gapError, startAt, startNow } from './start.ts'
@@ -33,7 +35,7 @@ export interface ChannelMessage<Message> {
 /** The settings of {@link Channel.subscribe}. */
 export interface SubscribeSettings {
   /** Begins after the message with this id, or after this revision of the store. Default: now. */
-  readonly after?: string | number | undefined
+  readonly after?: string | number | null | undefined
   /** Ends the subscription. The loop then throws the signal's reason. */
   readonly signal?: AbortSignal | undefined
 }
@@ -102,15 +104,16 @@ export class Channel<Message = unknown> {
     checkSignal(signal)
     const connection = this.#connection
     const keys = { kind: 'key', key: bytesOf(this.#key) } as const
+    const ended = new AbortController()
     const start =
-      after === undefined
-        ? startNow(connection, keys, signal)
-        : startAt(connection, positionAfter(after), signal)
+      after === undefined || after === null
+        ? startNow(connection, keys, ended.signal)
+        : startAt(connection, positionAfter(after), ended.signal)
     const fromRevision = start.then(({ revision }) => revision)
     // The caller may never iterate, so the rejection must be handled here.
     fromRevision.catch(() => {})
-    const changes = connection.changes(keys, fromRevision, signal, (change) => change)
-    return this.#messagesOf(changes, start, signal)
+    const changes = connection.changes(keys, fromRevision, ended.signal, (change) => change)
+    return interruptible(this.#messagesOf(changes, start, signal, ended), ended)
   }
 
   /**
@@ -131,7 +134,9 @@ export class Channel<Message = unknown> {
     changes: AsyncIterable<KeyValue>,
     starting: Promise<Position>,
     signal: AbortSignal | undefined,
+    ended: AbortController,
   ): AsyncGenerator<ChannelMessage<Message>, void> {
+    const forgetSignal = onAbort(signal, () => ended.abort(signal?.reason))
     try {
       const start = await starting
       for await (const change of changes) {
@@ -148,9 +153,12 @@ export class Channel<Message = unknown> {
         }
       }
     } catch (error) {
+      if (error === consumerHasLeft) return
       if (!(error instanceof StoreError) || error === signal?.reason) throw error
       const cause = error.code === 'compacted' ? gapError() : error
       throw withSubject(cause, `subscribe to ${quoted(this.#name)}`)
+    } finally {
+      forgetSignal()
     }
   }
 }
