@@ -79,10 +79,23 @@ export function checkTelemetry(telemetry: Telemetry = {}): void {
   }
 }
 
-/** Creates a histogram of the durations of operations, in seconds. */
-export function createDurations(meter: TelemetryMeter, name: string): Histogram {
+const durationsByMeter = new WeakMap<TelemetryMeter, Map<string, Histogram>>()
+
+/**
+ * Returns a histogram of the durations of operations, in seconds. A meter on prom-client refuses a
+ * name that is taken, which must not stop the program. Kontiki's parts then share their first
+ * histogram. If the program itself has the name, the result is undefined.
+ */
+export function createDurations(meter: TelemetryMeter, name: string): Histogram | undefined {
   const description = 'Time from the call of an operation to its end'
-  return meter.createHistogram(name, { description, ...secondsBuckets })
+  const known = durationsByMeter.get(meter) ?? new Map<string, Histogram>()
+  try {
+    const histogram = meter.createHistogram(name, { description, ...secondsBuckets })
+    durationsByMeter.set(meter, known.set(name, histogram))
+  } catch (error) {
+    if (!known.has(name) && name.startsWith('kontiki.')) throw error
+  }
+  return known.get(name)
 }
 
 /* Operations. Their arguments and error messages can be secret, and are not reported. */
