@@ -67,6 +67,8 @@ describe('a broadcast', () => {
     b.client.on('ask', (answer) => answer(Buffer.from('b')))
     const answers = await a.io.timeout(30_000).emitWithAck('ask')
     expect(new Set(answers)).toEqual(new Set(['a', Buffer.from('b')]))
+    expect(await a.io.local.timeout(30_000).emitWithAck('ask')).toEqual(['a'])
+    expect(await a.io.sockets.adapter.serverCount()).toBe(2)
   })
 
   test('collects all acknowledgements in a server that has just started', async () => {

@@ -25,6 +25,7 @@ const local = Adapter.prototype
 
 export class NamespaceAdapter extends ClusterAdapter implements Receiver {
   readonly #relay: Relay
+  #countsOnlyItself = false
 
   constructor(namespace: Namespace, relay: Relay) {
     super(namespace)
@@ -37,6 +38,10 @@ export class NamespaceAdapter extends ClusterAdapter implements Receiver {
   }
 
   override async serverCount(): Promise<number> {
+    if (this.#countsOnlyItself) {
+      this.#countsOnlyItself = false
+      return 1
+    }
     return 1 + (await this.#relay.countPeers(requestTimeoutMs))
   }
 
@@ -56,6 +61,17 @@ export class NamespaceAdapter extends ClusterAdapter implements Receiver {
   override broadcast(packet: unknown, options: BroadcastOptions): Promise<void> {
     this.#forward(MessageType.BROADCAST, options, { packet })
     return Promise.resolve(local.broadcast.call(this, packet, options))
+  }
+
+  /** Socket.IO calls `serverCount` next, and waits for that many servers even with `local`. */
+  override broadcastWithAck(
+    packet: unknown,
+    options: BroadcastOptions,
+    onClientCount: (count: number) => void,
+    onAck: (...answer: unknown[]) => void,
+  ): void {
+    super.broadcastWithAck(packet, options, onClientCount, onAck)
+    this.#countsOnlyItself = options.flags?.local === true
   }
 
   override addSockets(options: BroadcastOptions, rooms: Room[]): Promise<void> {
