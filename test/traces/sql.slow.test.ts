@@ -1,6 +1,6 @@
 /** The spans of SQL, and the stacks of its errors. */
 import { SpanKind } from '@opentelemetry/api'
-import { beforeAll, describe, expect, test } from 'vitest'
+import { beforeAll, describe, expect, test, vi } from 'vitest'
 import type { Telemetry } from '../../packages/kontiki/src/index.ts'
 import type { Database } from '../../packages/sqlite/src/index.ts'
 import { provideDriver } from '../../scripts/sqlite/driver.ts'
@@ -133,6 +133,28 @@ test("spans have the attributes of OpenTelemetry's conventions for databases", a
   })
   await errorOf(db.call('rename', ['secret']))
   expect(traces.last('CALL rename').attributes['db.stored_procedure.name']).toBe('rename')
+})
+
+test('a rollback has an error only if the last statement has failed', async () => {
+  const traces = new Traces()
+  const db = await open('in a store', 'member', traces.telemetry)
+  const lines = await traces.request(async () => {
+    for (const recovers of [false, true]) {
+      const tx = await db.begin()
+      await errorOf(tx.run(duplicate))
+      if (recovers) await tx.get('SELECT 1')
+      await tx.rollback()
+    }
+  })
+  const transactions = lines.filter((line) => line.startsWith('TRANSACTION'))
+  expect(transactions).toEqual(['TRANSACTION: SQLITE_CONSTRAINT_UNIQUE', 'TRANSACTION'])
+})
+
+test.each([false, true])('transaction calls a wrapped begin; traced: %s', async (isTraced) => {
+  const db = await open('in a store', 'member', isTraced ? new Traces().telemetry : undefined)
+  const begin = vi.spyOn(db, 'begin')
+  await db.transaction((tx) => tx.run(insert, ['Ada']))
+  expect(begin).toHaveBeenCalledOnce()
 })
 
 test('a value that looks like a name stays out of the spans', async () => {

@@ -154,7 +154,12 @@ export class Database extends Statements {
   ): Promise<Result> {
     const written: WriteResults = new Map()
     for (let attempt = 1; ; attempt++) {
-      const tx = await this.#begin(attempt > 1, settings, this.#route.reporter)
+      const { reporter } = this.#route
+      // A program can wrap `begin`. Otherwise telemetry bypasses it, to avoid a second span.
+      const callsBegin = attempt === 1 && (!reporter || this.begin !== unwrappedBegin)
+      const tx = await (callsBegin
+        ? this.begin(settings)
+        : this.#begin(attempt > 1, settings, reporter))
       try {
         const result = await this.#outerWrites.watch(written, () => callback(tx))
         await tx.commit()
@@ -441,6 +446,8 @@ export class Database extends Statements {
     }
   }
 }
+
+const unwrappedBegin = Database.prototype.begin
 
 const callOptions = [...operationOptions, 'version'] as const
 
