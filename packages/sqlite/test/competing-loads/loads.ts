@@ -58,7 +58,7 @@ const calls = {
   },
   'bursts of messages'(store) {
     const channel = store.channel('broadcasts')
-    return Promise.all(Array.from({ length: 200 }, () => channel.publish('x'.repeat(100))))
+    return Promise.all(Array.from({ length: 20 }, () => channel.publish('x'.repeat(1000))))
   },
   locks: (store) => store.lock('report', () => {}),
 } satisfies Record<string, Call>
