@@ -21,11 +21,18 @@ function looksRandom(text: string): boolean {
   return /^\S{32,}$/.test(text) && switches.length >= 5 && !(repeatsItself || isCamelCase || isPath)
 }
 
+/** The line break between 64 characters of base64 and a rest that is too short for a secret. */
+const base64Wrap = /(?<=[a-z\d+/]{64})\s*\n\s*(?=[a-z\d+/=]{4,28}\s*([,\n]|$))/gi
+
 /** Refuses a placeholder, a path or a comment, which would otherwise work as a public secret. */
 function secret(name: string): string | undefined {
   const text = requiredInProduction(name)
-  // The cluster has two secrets during a rotation, and a long secret can be wrapped.
-  const secrets = text?.replace(/\s*\n\s*/g, '').split(',') ?? []
+  // Commas and lines separate the secrets of a rotation, except where openssl has wrapped one.
+  const secrets =
+    text
+      ?.trim()
+      .replace(base64Wrap, '')
+      .split(/[,\n]\s*/) ?? []
   if (secrets.every((one) => looksRandom(one.trim()))) return text
   throw new Error(`${name} must be random; create it with: openssl rand -hex 32`)
 }

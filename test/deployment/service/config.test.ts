@@ -29,6 +29,7 @@ test.each([
   '0123456789abcdef'.repeat(4),
   'replace-this-with-the-output-of-openssl-rand',
   '/run/secrets/kontiki/production/secret',
+  'replace-this-with-the-output-of-openssl-rand\n3f9a1c7e5b2d8046f1a9c3e7b5d20864',
   '$(cat /run/secrets/kontiki-cluster-secret)',
   `# the secret of the production cluster\n${'5e'.repeat(32)}`,
 ])('the secret %j is refused, and not printed', async (text) => {
