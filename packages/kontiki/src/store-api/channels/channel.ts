@@ -110,8 +110,9 @@ export class Channel<Message = unknown> {
         ? startNow(connection, keys, ended.signal)
         : startAt(connection, positionAfter(after), ended.signal)
     const fromRevision = start.then(({ revision }) => revision)
-    // The caller may never iterate, so the rejection must be handled here.
-    fromRevision.catch(() => {})
+    // The caller may never iterate, so the signal and the rejection must be handled here too.
+    const forgetSignal = onAbort(signal, () => ended.abort(signal?.reason))
+    fromRevision.then(forgetSignal, forgetSignal)
     const changes = connection.changes(keys, fromRevision, ended.signal, (change) => change)
     return interruptible(this.#messagesOf(changes, start, signal, ended), ended)
   }

@@ -9,6 +9,9 @@ import { StoreError } from '../connection/errors.ts'
 import { decodeBatch, keyTtlMs, type MessageBatch } from './layout.ts'
 import { readStats } from './stats.ts'
 
+/** A compaction during a search may have deleted only older writes, so the search is repeated. */
+const searchesMax = 3
+
 /** The clock of another host is assumed to be behind by this much. A larger skew is measured. */
 const assumedSkewMs = 500
 
@@ -44,8 +47,15 @@ export async function findFirstNewWrite(search: Search): Promise<number> {
   }
   // A search backwards stops where the key has expired, so it cannot cover a longer wait.
   const mayHaveExpired = runtime.now() - search.calledAtMs >= keyTtlMs
-  const from = mayHaveExpired ? search.first : await skipBackwards(search, ageOf)
-  return await scanForwards(search, ageOf, from)
+  if (mayHaveExpired) return await scanForwards(search, ageOf, search.first)
+  for (let attempt = 1; ; attempt++) {
+    try {
+      return await scanForwards(search, ageOf, await skipBackwards(search, ageOf))
+    } catch (error) {
+      const isCompacted = error instanceof StoreError && error.code === 'compacted'
+      if (!isCompacted || attempt === searchesMax) throw error
+    }
+  }
 }
 
 /**
