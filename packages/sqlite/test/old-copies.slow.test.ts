@@ -175,7 +175,7 @@ test.each(['SQLITE_CORRUPT', 'SQLITE_ERROR', 'SQLITE_INTERNAL', 'SQLITE_READONLY
     const error = new SqlError(code, 'of one member')
     const query = vi.fn(route.query).mockRejectedValueOnce(error)
     const db = new Database({ ...route, query, copy: null }, ['CREATE TABLE t (x)'])
-    await expect(db.all('SELECT x FROM t')).rejects.toBe(error)
+    await expect(db.all('SELECT x FROM t')).rejects.toStrictEqual(error)
     expect(await db.all('SELECT x FROM t')).toEqual([])
   },
 )

@@ -225,8 +225,8 @@ test('a commit with an unknown outcome is not sent again', async () => {
   await tx.run(insert('a'))
   const lost = new KontikiError('TIMEOUT', 'unknown', 'no answer')
   const propose = vi.spyOn(copy.route, 'propose').mockRejectedValue(lost)
-  await expect(tx.commit()).rejects.toBe(lost)
-  await expect(tx.commit()).rejects.toBe(lost)
+  await expect(tx.commit()).rejects.toStrictEqual(lost)
+  await expect(tx.commit()).rejects.toStrictEqual(lost)
   expect([propose.mock.calls.length, tx.hasConflict]).toEqual([1, false])
 })
 

@@ -204,7 +204,7 @@ test('a transaction that cannot begin has no effect, and leaves the lock free', 
   const refused = new KontikiError('CLOSED', 'notApplied', 'closed')
   const failing = (error: Error) => copy.connect({ propose: () => Promise.reject(error) }).begin()
   await expect(failing(lost)).rejects.toMatchObject(waitedFor('the wait for the write lock'))
-  await expect(failing(refused)).rejects.toBe(refused)
+  await expect(failing(refused)).rejects.toStrictEqual(refused)
   expect(await clock.timeOf(client.transaction(() => {}))).toBe(0)
   const lagging = copy.connect({ copy: { ...copy.asOwnCopy(), reaching: () => clock.sleep(900) } })
   await expect(lagging.begin({ timeoutMs: 500 })).rejects.toMatchObject(waitedFor('not applied'))
@@ -222,7 +222,7 @@ test('a write fails if it cannot ask for the lock', async () => {
   await using _tx = await client.begin()
   const closed = new KontikiError('CLOSED', 'notApplied', 'closed')
   const member = copy.connect({ copy: copy.asOwnCopy(), query: () => Promise.reject(closed) })
-  await expect(member.run(insert, ['a'])).rejects.toBe(closed)
+  await expect(member.run(insert, ['a'])).rejects.toStrictEqual(closed)
   expect(await texts()).toBe('')
 })
 
