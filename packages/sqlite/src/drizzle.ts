@@ -53,6 +53,11 @@ export function drizzle<Schema extends Record<string, unknown> = Record<string, 
 /**
  * Runs the new migrations of `drizzle-kit generate` in one transaction. They run once, also if
  * several instances call this together. The record is the table that Drizzle's migrators use.
+ *
+ * @example
+ * ```ts
+ * await migrate(orm, { migrationsFolder: 'drizzle' })
+ * ```
  */
 export function migrate(
   orm: { readonly $client: Database },
