@@ -49,7 +49,7 @@ export interface ClientParts {
   readonly onOverload?: (text: string) => void
 }
 
-export interface OperationOptions {
+interface OperationOptions {
   /** Timeout of this operation. Default: the client's. Infinity: no timeout. */
   readonly timeoutMs?: Milliseconds
 }
@@ -66,7 +66,7 @@ export interface RequestOptions extends OperationOptions {
   readonly hasSignal?: boolean
 }
 
-export interface QueryOptions extends OperationOptions {
+interface QueryOptions extends OperationOptions {
   readonly consistency?: Consistency
 }
 

@@ -18,7 +18,7 @@ import {
 } from './member-health.ts'
 import type { InstanceInfo, Readiness } from './messages.ts'
 
-export interface Decision {
+interface Decision {
   readonly question: AdminQuestion
   /** The step and its reason, for the log. */
   readonly text: string

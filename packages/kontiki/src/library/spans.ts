@@ -14,7 +14,7 @@ export const spanKinds = { internal: 0, client: 2, consumer: 4 } as const
 /** OpenTelemetry's `SpanStatusCode.ERROR`. */
 const errorStatus = 2
 
-export interface SpanOptions {
+interface SpanOptions {
   readonly kind: number
   readonly attributes: SpanAttributes
   /** Starts a new trace, instead of continuing that of the active span. */

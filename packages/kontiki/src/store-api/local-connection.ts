@@ -27,7 +27,7 @@ import { waitForNextCommit } from './next-commit.ts'
 export type ByteServer = KontikiServer<Uint8Array, Uint8Array, Uint8Array, Uint8Array>
 
 /** The part of a server that `LocalConnection` uses. The simulator has its own implementation. */
-export interface MemberServer extends ByteClient, Pick<ByteServer, 'id' | 'on' | 'off' | 'close'> {
+interface MemberServer extends ByteClient, Pick<ByteServer, 'id' | 'on' | 'off' | 'close'> {
   status(): Pick<ServerStatus, 'role' | 'term' | 'leaderId' | 'votedFor'>
 }
 

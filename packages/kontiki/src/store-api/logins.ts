@@ -223,7 +223,7 @@ export function newSecret(): string {
 }
 
 /** The default lifetime of a token, as in etcd. */
-export const defaultTokenTtlMs: number = 5 * 60 * 1000
+const defaultTokenTtlMs: number = 5 * 60 * 1000
 
 interface UsedToken {
   readonly user: Principal

@@ -29,7 +29,7 @@ const idleIntervalMs = 5000
 
 const readTimeoutMs = 1000
 
-export interface MonitorParts {
+interface MonitorParts {
   readonly member: RunningStore
   readonly client: Pick<ObservingClient, 'status'>
   /** Returns the addresses of the members by their names. */

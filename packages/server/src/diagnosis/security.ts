@@ -1,7 +1,7 @@
 /** The servers whose port is open to other hosts, or whose secret can be guessed. */
 import type { ClusterView } from './cluster-view.ts'
 
-export interface SecurityProblem {
+interface SecurityProblem {
   /** A few words for the console's health line. */
   readonly title: string
   /** The affected servers, the effect and the remedy. */

@@ -42,7 +42,7 @@ import { requireEtcdStopped } from './running-etcd.ts'
 const pollIntervalMs = 250
 const statusTimeoutMs = 2000
 
-export interface ImportSettings extends ServeSettings {
+interface ImportSettings extends ServeSettings {
   readonly walDir: string
   /** Whether this member continues without the others. */
   readonly isForced: boolean

@@ -68,7 +68,7 @@ export type DiskView = Pick<Observation, 'changed' | 'log'>
 
 type Report = Observation & { readonly server: string; readonly isRemoved?: boolean }
 
-export interface PageParts {
+interface PageParts {
   /** Returns the servers. Called often while a page is open, since the members may change. */
   readonly servers: () => readonly ShownServer[]
   /** The commands that `perform` accepts, such as `kill`. */

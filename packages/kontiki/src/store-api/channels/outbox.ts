@@ -31,7 +31,7 @@ const flushTimeoutMs = 2000
 const writeSettings = { ttl: keyTtlMs / 1000, timeoutMs: Infinity }
 
 /** A call of `publish`. */
-export interface Publication {
+interface Publication {
   readonly key: string
   readonly json: string
   readonly timeoutMs: number

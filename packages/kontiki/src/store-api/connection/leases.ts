@@ -25,7 +25,7 @@ const revocationsTimeoutMs = 1000
 export const keyCleanupTimeoutMs = 250
 
 /** The lock or election that a lease is for. */
-export interface LockLeaseHooks {
+interface LockLeaseHooks {
   /** Checks the lock's keys at each renewal. A rejection with `leaseNotFound` ends the lease. */
   confirm(timeoutMs: number): Promise<void>
   /**

@@ -18,7 +18,7 @@ export interface Slot extends HeldLock {
 }
 
 /** The checked arguments of `every`. */
-export interface TaskDefinition {
+interface TaskDefinition {
   readonly name: string
   readonly schedule: Schedule
   readonly task: (slot: Slot) => unknown
