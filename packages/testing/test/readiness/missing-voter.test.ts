@@ -71,9 +71,12 @@ test('a voter with a full disk counts as down, and is not ready itself', () => {
   }
   expect(c.state?.diskIsFull).toBe(true)
   expect(lag()).toBeGreaterThanOrEqual(10)
+  // The member would otherwise make space by deleting its own files.
+  c.disk.capacity = 0
   pods.stop(a, b)
   pods.start(a, b)
   pods.callReady(c)
   pods.run(2 * missingVoterMs)
+  expect(c.state?.diskIsFull).toBe(true)
   expect([a, b, c].map((pod) => pods.ready.has(pod))).toEqual([true, true, false])
 })
