@@ -76,7 +76,7 @@ export const mutantsOfRepair = [
     replace: '      directory.markStale()\n      this.#replaceMachines',
     by: '      this.#replaceMachines',
     bug: 'the empty files of a state machine are continued from a snapshot that omits them',
-    tests: ['packages/kontiki/test/library/damaged-machines.test.ts'],
+    tests: ['packages/kontiki/test/library/damaged-machines.slow.test.ts'],
   },
   {
     name: 'leader-asked-at-once',

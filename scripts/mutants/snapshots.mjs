@@ -284,7 +284,7 @@ export const mutantsOfSnapshots = [
     replace: 'this.#runner.hasStableSnapshots() && ',
     by: '',
     bug: 'a closing member writes a snapshot that the former program may not read',
-    tests: ['packages/kontiki/test/library/closing-snapshot.test.ts'],
+    tests: ['packages/kontiki/test/library/closing-snapshot.slow.test.ts'],
   },
   {
     name: 'closing-snapshot-on-full-disk',
@@ -292,7 +292,7 @@ export const mutantsOfSnapshots = [
     replace: ' && !this.state.diskIsFull',
     by: '',
     bug: 'a closing member writes a snapshot to a full disk',
-    tests: ['packages/kontiki/test/library/closing-snapshot.test.ts'],
+    tests: ['packages/kontiki/test/library/closing-snapshot.slow.test.ts'],
   },
   {
     name: 'closing-snapshot-without-limit',
@@ -300,7 +300,7 @@ export const mutantsOfSnapshots = [
     replace: ' && parts.clock.now() < deadline',
     by: '',
     bug: 'a member with a hung disk waits for its snapshot for ever',
-    tests: ['packages/kontiki/test/library/closing-snapshot.test.ts'],
+    tests: ['packages/kontiki/test/library/closing-snapshot.slow.test.ts'],
   },
   {
     name: 'digest-not-in-snapshot',

@@ -579,7 +579,7 @@ export const mutantsOfPrograms = [
     replace: '[present(this.#workerKey)]',
     by: '[]',
     bug: 'a worker that was paused beyond its ttl commits its job',
-    tests: ['packages/testing/test/queue-workers.test.ts'],
+    tests: ['packages/testing/test/queue-workers.slow.test.ts'],
   },
   {
     name: 'queue-claims-without-a-condition',
@@ -587,7 +587,7 @@ export const mutantsOfPrograms = [
     replace: 'writtenAt(waiting, candidate.revision)',
     by: 'absent(keys.paused)',
     bug: 'two workers start the same job',
-    tests: ['packages/testing/test/queue-faults.test.ts'],
+    tests: ['packages/testing/test/queue-faults.slow.test.ts'],
   },
   {
     name: 'queue-forgets-a-repeated-claim',
@@ -595,7 +595,7 @@ export const mutantsOfPrograms = [
     replace: 'wasSent ||= isRepeated',
     by: '',
     bug: 'a job whose claim has lost its answer stays running for ever',
-    tests: ['packages/testing/test/queue-faults.test.ts'],
+    tests: ['packages/testing/test/queue-faults.slow.test.ts'],
   },
   {
     name: 'queue-trusts-an-early-return',
@@ -603,7 +603,7 @@ export const mutantsOfPrograms = [
     replace: 'this.#handlerChecksAbort && this.#interruption',
     by: 'false',
     bug: 'a job whose handler returns early at a shutdown counts as done',
-    tests: ['packages/testing/test/queue-workers.test.ts'],
+    tests: ['packages/testing/test/queue-workers.slow.test.ts'],
   },
   {
     name: 'queue-forgets-done-ids',
@@ -611,7 +611,7 @@ export const mutantsOfPrograms = [
     replace: "else conditions.push(absent(keys.of('done', id)))",
     by: '',
     bug: 'a repeated add runs a finished job again',
-    tests: ['packages/testing/test/queue-workers.test.ts'],
+    tests: ['packages/testing/test/queue-workers.slow.test.ts'],
   },
   {
     name: 'queue-fills-the-store',
@@ -643,7 +643,7 @@ export const mutantsOfPrograms = [
     replace: 'if (hasEnded(claim.value))',
     by: 'if (false)',
     bug: 'after a restore, a job stays running until its old worker stops',
-    tests: ['packages/testing/test/queue-workers.test.ts'],
+    tests: ['packages/testing/test/queue-workers.slow.test.ts'],
   },
   {
     name: 'queue-reads-one-page',
