@@ -41,6 +41,23 @@ test.each([
   expect(received).toEqual(numbers(10))
 })
 
+test('a write that an outage has delayed does not hide a newer message before it', async () => {
+  const { cluster, ada, bob, eve } = openWithClocks({})
+  await eve.channel('c').publish('first')
+  await eve.channel('c').publish('second')
+  cluster.partition(['bob', 'eve'])
+  const delayed = eve.channel('c').publish('delayed', { timeoutMs: 30_000 })
+  await cluster.run(4000)
+  const subscription = bob.channel('c').subscribe()
+  await ada.channel('c').publish('new')
+  cluster.heal()
+  cluster.partition(['bob'])
+  await delayed
+  await ada.channel('c').publish('last')
+  cluster.heal()
+  expect((await subscription.next()).value).toMatchObject({ message: 'new' })
+})
+
 test('the margin for skew does not reach back before an answer that the client had', async () => {
   const { ada, bob } = openWithClocks({})
   await ada.channel('c').publish('old')
@@ -55,5 +72,10 @@ test('a write has the time and the host of its sender', async () => {
   const { ada } = openWithClocks({})
   await ada.channel('c').publish(1)
   const stored = await ada.get('_kontiki/channels/c/v1')
-  expect(stored?.value).toEqual({ sentAt: expect.any(Number), host: 'ada', messages: [1] })
+  expect(stored?.value).toEqual({
+    sentAt: expect.any(Number),
+    seenRevision: 1,
+    host: 'ada',
+    messages: [1],
+  })
 })

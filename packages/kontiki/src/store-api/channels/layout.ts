@@ -7,7 +7,7 @@ import { OptionError } from '../../base/options.ts'
 import { quoted } from '../../library/index.ts'
 import { JsonError } from '../../state-machine/index.ts'
 import type { KeyValue } from '../../store/index.ts'
-import { type StoreRuntime, textOf } from '../connection/connection.ts'
+import { type StoreConnection, textOf } from '../connection/connection.ts'
 import { channelsPrefix } from '../connection/internal-keys.ts'
 
 /** A channel's key expires this long after its last write. Its messages stay in the history. */
@@ -21,21 +21,26 @@ export function keyOfChannel(name: string): string {
 export interface MessageBatch {
   /** The sender's wall-clock time, in milliseconds since 1970. */
   readonly sentAt: number
+  /** The highest revision that the sender knew at that time. */
+  readonly seenRevision: number
   /** The sender's host name. Programs on one host share a clock. Absent in a simulation. */
   readonly host?: string
   readonly messages: readonly unknown[]
 }
 
 /** Encodes a batch whose messages are JSON already. */
-export function encodeBatch(sender: StoreRuntime, messages: readonly string[]): Uint8Array {
-  const host = sender.instance ? `"host":${JSON.stringify(sender.instance.host)},` : ''
-  return Buffer.from(`{"sentAt":${sender.wallClock()},${host}"messages":[${messages.join(',')}]}`)
+export function encodeBatch(sender: StoreConnection, messages: readonly string[]): Uint8Array {
+  const { runtime, seenRevision } = sender
+  const time = `"sentAt":${runtime.wallClock()},"seenRevision":${seenRevision},`
+  const host = runtime.instance ? `"host":${JSON.stringify(runtime.instance.host)},` : ''
+  return Buffer.from(`{${time}${host}"messages":[${messages.join(',')}]}`)
 }
 
 export function decodeBatch({ key, value }: KeyValue): MessageBatch {
   try {
     const batch = JSON.parse(textOf(value)) as MessageBatch
-    if (typeof batch.sentAt === 'number' && Array.isArray(batch.messages)) return batch
+    const hasTime = typeof batch.sentAt === 'number' && typeof batch.seenRevision === 'number'
+    if (hasTime && Array.isArray(batch.messages)) return batch
   } catch {
     // Invalid JSON gets the same error as JSON of a different shape.
   }

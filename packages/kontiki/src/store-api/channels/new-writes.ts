@@ -15,12 +15,6 @@ const searchesMax = 3
 /** The clock of another host is assumed to be behind by this much. A larger skew is measured. */
 const assumedSkewMs = 500
 
-/**
- * A write that was sent before a subscription can be committed after one that was sent later. So
- * the search goes back to a write that is older by this much, which also covers an election.
- */
-const writeDelayMs = 2000
-
 /** A search of the revisions from `first` to before `end`. */
 interface Search {
   readonly connection: StoreConnection
@@ -79,14 +73,17 @@ async function skipBackwards(search: Search, ageOf: AgeOf): Promise<number> {
   for (let step = 0; revision > first; step = 4 * step + 4) {
     const write = await lastWriteBefore(search, revision)
     if (write === undefined || write.modRevision < first) break
-    const ageMs = ageOf(decodeBatch(write))
-    if (ageMs > writeDelayMs) break
+    const batch = decodeBatch(write)
+    const isOld = ageOf(batch) > 0
     const { compactRevision } = await readStats(connection, settings)
     if (write.modRevision <= compactRevision) {
-      if (ageMs <= 0) throw new StoreError('compacted')
+      if (!isOld) throw new StoreError('compacted')
       break
     }
-    revision = Math.max(first, compactRevision + 1, write.createRevision, write.modRevision - step)
+    const lowest = Math.max(first, compactRevision + 1, write.createRevision)
+    // An outage can delay an old write behind new ones. Only what its sender had seen is older.
+    if (isOld) return Math.max(lowest, Math.min(revision, batch.seenRevision + 1))
+    revision = Math.max(lowest, write.modRevision - step)
   }
   return revision
 }

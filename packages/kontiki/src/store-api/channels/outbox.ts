@@ -167,7 +167,7 @@ export class Outbox {
       }
       this.#space.countWrite(bytes)
       const texts = messages.map(({ call }) => call.json)
-      const value = encodeBatch(this.#connection.runtime, texts)
+      const value = encodeBatch(this.#connection, texts)
       const { revision } = await this.#keys.put(key, value, writeSettings)
       for (const [index, message] of messages.entries()) {
         this.#release(message)
