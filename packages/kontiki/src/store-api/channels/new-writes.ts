@@ -82,8 +82,10 @@ async function skipBackwards(search: Search, ageOf: AgeOf): Promise<number> {
     }
     const lowest = Math.max(first, compactRevision + 1, write.createRevision)
     // An outage can delay an old write behind new ones. Only what its sender had seen is older.
-    if (isOld) return Math.max(lowest, Math.min(revision, batch.seenRevision + 1))
-    revision = Math.max(lowest, write.modRevision - step)
+    if (isOld && batch.seenRevision >= compactRevision) {
+      return Math.max(lowest, Math.min(revision, batch.seenRevision + 1))
+    }
+    revision = isOld ? lowest : Math.max(lowest, write.modRevision - step)
   }
   return revision
 }
