@@ -92,6 +92,8 @@ function isFault({ file, code, messageText }: ts.Diagnostic): boolean {
   const text = ts.flattenDiagnosticMessageText(messageText, ' ')
   // Most third-party packages are not installed here.
   if (/^Cannot find module '(?!kontiki)/.test(text)) return false
+  // This class inherits from such a package. adapters.slow.test.ts runs it.
+  if (text.endsWith("does not exist on type 'RateLimiterKontiki'.")) return false
   if (!file?.fileName.endsWith('-js.ts')) return true
   return wrongUses.includes(code) && !/does not exist on type '(\{|string)/.test(text)
 }

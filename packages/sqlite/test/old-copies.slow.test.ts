@@ -173,9 +173,10 @@ test.each(['SQLITE_CORRUPT', 'SQLITE_ERROR', 'SQLITE_INTERNAL', 'SQLITE_READONLY
   async (code) => {
     const { route } = new Copy()
     const error = new SqlError(code, 'of one member')
-    const query = vi.fn(route.query).mockRejectedValueOnce(error)
+    const query = vi.fn(route.query).mockRejectedValue(error)
     const db = new Database({ ...route, query, copy: null }, ['CREATE TABLE t (x)'])
     await expect(db.all('SELECT x FROM t')).rejects.toStrictEqual(error)
+    query.mockImplementation(route.query)
     expect(await db.all('SELECT x FROM t')).toEqual([])
   },
 )
