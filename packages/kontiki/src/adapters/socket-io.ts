@@ -6,6 +6,7 @@
 import { checkNames, OptionError } from '../base/options.ts'
 import { warnOnce } from '../settings/index.ts'
 import type { Store } from '../store-api/index.ts'
+import { checkLibrary } from './socket-io/library.ts'
 import type { Envelope } from './socket-io/messages.ts'
 import { type Namespace, NamespaceAdapter } from './socket-io/namespace-adapter.ts'
 import { Relay } from './socket-io/relay.ts'
@@ -39,6 +40,7 @@ export function createAdapter(
   settings: SocketIoSettings = {},
   // biome-ignore lint/suspicious/noExplicitAny: two copies of the class Adapter are incompatible.
 ): (namespace: any) => any {
+  checkLibrary()
   if (typeof store?.channel !== 'function') {
     throw new OptionError('store', 'must be the result of connectStore, or of await openStore')
   }
