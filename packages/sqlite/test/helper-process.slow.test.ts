@@ -65,6 +65,8 @@ test('an entry waits for no new helper during or after a slow query', async () =
   onTestFinished(() => void unsubscribe('child_process', started))
   const endless = 'WITH n (i) AS (SELECT 1 UNION ALL SELECT i FROM n) SELECT count(*) FROM n'
   const stopped = expect(copy.db.get(endless, [], { timeoutMs: 500 })).rejects.toThrow('stopped')
+  // The query starts a helper of its own.
+  await vi.waitFor(() => expect(started).toHaveBeenCalledOnce(), { timeout: 30_000, interval: 1 })
   started.mockClear()
   await copy.write('UPDATE t SET x = 1')
   await stopped
