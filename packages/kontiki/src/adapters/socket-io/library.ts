@@ -2,7 +2,6 @@
  * The parts of socket.io-adapter that the adapter uses. Like Kontiki's other entries, this one can
  * be imported without its optional library. Only `createAdapter` then fails, with a clear error.
  */
-import { createRequire } from 'node:module'
 import type * as SocketIoAdapter from 'socket.io-adapter'
 
 type Library = Pick<typeof SocketIoAdapter, 'Adapter' | 'ClusterAdapter' | 'MessageType'>
@@ -11,6 +10,8 @@ type Library = Pick<typeof SocketIoAdapter, 'Adapter' | 'ClusterAdapter' | 'Mess
 const absent = { Adapter: Object, ClusterAdapter: Object, MessageType: {} } as unknown as Library
 
 function load(): Library {
+  // With an import, the build would add this module of Node to the code that the core loads.
+  const { createRequire } = process.getBuiltinModule('node:module')
   try {
     const loaded: Library = createRequire(import.meta.url)('socket.io-adapter')
     return loaded.MessageType === undefined ? absent : loaded
