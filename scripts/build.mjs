@@ -213,13 +213,22 @@ function writeLibrary() {
     const name = names.get(id) ?? ''
     return name.includes('/') && !separateModule.test(name) ? `${name.split('/')[0]}/bundle` : null
   }
-  return writeBundle(Object.fromEntries([...names].map(([id, name]) => [name, id])), null, {
+  // The bundler leaves this unused import in its runtime file, which `kontiki/raft` loads too.
+  const portable = {
+    name: 'without node:module',
+    generateBundle(_, chunks) {
+      const runtime = chunks['rolldown-runtime.js']
+      runtime.code = rewrite('library', runtime.code, [[/^import "node:module";\n/gm, '']])
+    },
+  }
+  return writeBundle(Object.fromEntries([...names].map(([id, name]) => [name, id])), portable, {
     dir: join(library, 'dist'),
     cleanDir: false,
     chunkFileNames: '[name].js',
     minifyInternalExports: false,
-    // The bundlers of users read comments such as `webpackIgnore`.
+    // The bundlers of users read comments such as `webpackIgnore`, and calls of `require`.
     comments: { jsdoc: false },
+    polyfillRequire: false,
     codeSplitting: {
       includeDependenciesRecursively: false,
       groups: [{ name: bundleOf, debugName: 'folders' }],
