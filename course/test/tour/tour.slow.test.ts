@@ -78,6 +78,19 @@ test('another instance finishes the job of a killed worker', async () => {
   await tour.shows(new RegExp(`the job "video-${Number(video) + 1}"`))
 })
 
+test('an instance is no longer a worker when its job has ended', async () => {
+  const { tour, ask } = await start('tour')
+  const [, worker = ''] = await tour.shows(/(\w) {2}starts the job/)
+  // Without a majority, no further job can start.
+  const kills = [...'abc'.replace(worker, '')].map((id) => `kill ${id}`)
+  await ask(kills.join('\n'), /No majority is left/)
+  await waitFor('the status shows no job', async () => {
+    const [row] = await ask('status', new RegExp(`^ *${worker} +\\d+ .*\\n`, 'm'))
+    return !row.includes('video')
+  })
+  await ask('kill worker', /there is no worker at the moment/)
+})
+
 // `npm start -- tour` runs `kontiki demo tour`.
 test.each(['SIGINT', 'SIGKILL'] as const)('nothing is left after %s', async (signal) => {
   const { tour, expectNothingLeft } = await start('demo', 'tour')
