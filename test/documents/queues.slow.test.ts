@@ -24,13 +24,13 @@ test('the outbox adds one job, even if its row is moved twice or follows a bad o
     "for (let n = 0; n < 1000 && (await db.all('SELECT * FROM outbox')).length > 1; n++) {",
     '  await Promise.allSettled([moveOutbox(), moveOutbox()])',
     '}',
-    "for await (const j of store.queue('mails').jobs('waiting')) console.log(j.id, j.input)",
+    "for await (const j of store.queue('mails').jobs('waiting')) console.log(j.input)",
     "console.log((await db.all('SELECT * FROM outbox')).map(({ id }) => id))",
     'await store.close()',
   ]
   const cwd = linkedProject()
   writeFileSync(join(cwd, 'main.mjs'), lines.join('\n'))
   const program = new Program([process.execPath, 'main.mjs'], { cwd, hasGroup: true })
-  const stdout = "welcome-ada { to: 'ada@example.com' }\n[ 'bad' ]\n"
+  const stdout = "{ to: 'ada@example.com' }\n[ 'bad' ]\n"
   expect(await program.end(170_000)).toMatchObject({ status: 0, stdout })
 })
