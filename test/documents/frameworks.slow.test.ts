@@ -164,7 +164,8 @@ describe.each(['cjs', 'esm'])('a bundle of esbuild in the format %s', (format) =
     expect(await linesOf([], 'with a database')).toEqual(['1', advice, advice, advice])
   })
 
-  test('has all features if it leaves the package out', async () => {
-    expect(await linesOf(['--external:kontiki'])).toEqual(['1', 'works', 'works'])
+  const waysToLeaveOut = ['--external:kontiki', '--packages=external']
+  test.each(waysToLeaveOut)('has all features with %s', async (flag) => {
+    expect(await linesOf([flag])).toEqual(['1', 'works', 'works'])
   })
 })
