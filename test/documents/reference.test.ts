@@ -30,6 +30,22 @@ test('the reference of the settings is up to date', () => {
   expectCurrent('docs/reference/settings.md', settingsPage())
 })
 
+test.each(['api', 'types', 'settings'])('each field in %s.md has a meaning', (name) => {
+  const lines = readText(`docs/reference/${name}.md`).split('\n')
+  const empty = lines.filter((line) => /\| *\|$|^- `.*: *$/.test(line))
+  // A table in which no field has a meaning lacks the whole column.
+  const headings = lines.filter((_, i) => lines[i + 1]?.startsWith('|---'))
+  const withoutColumn = headings.filter((line) => !line.endsWith('| meaning |'))
+  expect([...empty, ...withoutColumn], 'add a doc comment to the source').toEqual([])
+})
+
+test('the settings of a function include those whose type is not exported', () => {
+  const sections = readText('docs/reference/settings.md').split('\n## ')
+  const openCluster = sections.find((section) => section.startsWith('openCluster'))
+  expect(openCluster).toContain('- `machines` (')
+  expect(openCluster).toContain('- `machinesOn` (')
+})
+
 test('the reference of the errors and warnings is up to date', () => {
   expectCurrent('docs/reference/errors.md', errorsPage())
 })

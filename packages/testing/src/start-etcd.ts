@@ -13,6 +13,7 @@ export interface TestEtcdSettings {
 export interface TestEtcd {
   /** Where clients reach the server, such as `http://127.0.0.1:2379`. */
   readonly url: string
+  /** The TCP port in `url`. */
   readonly port: number
   /** Stops the server. Its keys are lost. */
   close(): Promise<void>

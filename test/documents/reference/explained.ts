@@ -50,8 +50,27 @@ const pages: Readonly<Record<string, string>> = {
   'snapshots.acceptChangedReplay': 'reference/machines.md#a-changed-replay',
 }
 
+/** For members without a doc comment of their own, by section and name. */
+const uncommented: Readonly<Record<string, string>> = {
+  'AdapterStore.typed': 'Returns the keyspace in which the adapter keeps its keys.',
+  'Codec.encode': 'Converts a value to bytes.',
+  'Codec.decode': 'Converts the bytes of `encode` back to a value.',
+  'Login.user': "The user's name.",
+  'Login.password': "The user's password.",
+  'MachineCodecs.command': 'The codec for commands.',
+  'MachineCodecs.query': 'The codec for queries.',
+  'MachineCodecs.result': 'The codec for the results of commands.',
+  'MachineCodecs.answer': 'The codec for the answers to queries.',
+  'RecoveredLog.lastIndex': "The entry's index in the log.",
+  'RecoveredLog.lastTerm': "The entry's term.",
+  'Transaction.run': 'Runs a statement, and returns its result with the number of changed rows.',
+  'Transaction.all': 'Runs a statement, and returns its rows.',
+  'Transaction.get': 'Runs a statement, and returns its first row; undefined if there is none.',
+}
+
 /** Returns the text for the row of a member or setting. */
 export function meaningOf(section: string, name: string, comment: string): string {
+  if (comment === '') return uncommented[`${section}.${name}`] ?? ''
   const page = pages[`${section}.${name}`]
   if (page === undefined) return comment
   const sentences = comment.split(/(?<=\.) (?=[A-Z`])/)

@@ -1,7 +1,16 @@
 /** Decides which page of the reference describes a type. */
 import ts from 'typescript'
 import { anchor } from './markdown.ts'
-import { type Export, exported, isError, isMethod, propertiesOf, typeOf } from './sources.ts'
+import {
+  type Export,
+  exported,
+  isError,
+  isMethod,
+  propertiesOf,
+  signaturesOf,
+  typeOf,
+  typesIn,
+} from './sources.ts'
 
 /** Programs often read the fields of these types. Other types without methods are in types.md. */
 const records = [
@@ -47,6 +56,7 @@ export const sectionsOfFunctions: Readonly<Record<string, readonly string[]>> = 
   openCluster: [
     'MachineClusterSettings',
     'StoreClusterSettings',
+    'StoreMachinesSettings',
     'DatabaseClusterSettings',
     'ClusterSettings',
   ],
@@ -70,6 +80,21 @@ export function sectionOf(type: string): string {
   return Object.entries(sectionsOfFunctions).find(([, types]) => types.includes(type))?.[0] ?? type
 }
 
+/** All types of settings, including those that a function takes although no entry exports them. */
+export const settingsTypes: readonly Export[] = [
+  ...exported.filter(isSettings),
+  ...exported.flatMap(unexportedSettingsOf),
+]
+
+function unexportedSettingsOf({ name, entry, symbol }: Export): Export[] {
+  const listed = sectionsOfFunctions[name]
+  if (listed === undefined) return []
+  return signaturesOf(symbol)
+    .flatMap(({ parameters }) => parameters.flatMap(typesIn))
+    .filter((type) => listed.includes(type.name) && !exported.some((one) => one.symbol === type))
+    .map((type) => ({ name: type.name, entry, symbol: type }))
+}
+
 /** Whether api.md has a section for the type. */
 export function isListed(one: Export): boolean {
   if (!(one.symbol.flags & ts.SymbolFlags.Type) || isError(one) || isSettings(one)) return false
@@ -79,7 +104,7 @@ export function isListed(one: Export): boolean {
 
 /** Returns the page and section that describe a type; null if programs only pass it on. */
 export function placeOf(type: ts.Symbol): string | null {
-  const one = exported.find(({ symbol }) => symbol === type)
+  const one = [...exported, ...settingsTypes].find(({ symbol }) => symbol === type)
   const { name } = one ?? type
   if (skipped.includes(name)) return null
   if (one && isError(one)) return 'errors.md'

@@ -6,7 +6,7 @@ import { raftOptions } from '../../../packages/kontiki/src/raft/index.ts'
 import { serviceOptions, snapshotOptions } from '../../../packages/kontiki/src/replica/index.ts'
 import { meaningOf } from './explained.ts'
 import { anchor, code, page, table, withFirst } from './markdown.ts'
-import { isSettings, sectionOf, sectionsOfFunctions } from './sections.ts'
+import { sectionOf, sectionsOfFunctions, settingsTypes } from './sections.ts'
 import {
   checker,
   descriptionOf,
@@ -45,7 +45,7 @@ const usualRaftOptions =
   /^(election|adaptive|campaigns|heartbeat|diskStall|lease|offer|command|uncommitted|reads|held)/
 
 function settingsOf(section: string): ts.Symbol[] {
-  const types = exported.filter((one) => isSettings(one) && sectionOf(one.name) === section)
+  const types = settingsTypes.filter((one) => sectionOf(one.name) === section)
   const all = types.flatMap((one) => propertiesOf(typeOf(one)))
   const described = all.filter((setting) => descriptionOf(setting).length > 0)
   return [...described, ...all].filter(({ name }, i, sorted) => {
@@ -157,8 +157,7 @@ function describeGroup([name, defaults]: [string, object]): string[] {
 
 export function settingsPage(): string {
   // Small types come first, so each shared setting is described in the most general type.
-  const others = exported
-    .filter(isSettings)
+  const others = settingsTypes
     .map(({ name }) => sectionOf(name))
     .sort((a, b) => settingsOf(a).length - settingsOf(b).length)
   const sections = new Set([...Object.keys(sectionsOfFunctions), ...others])

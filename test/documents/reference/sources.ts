@@ -46,7 +46,7 @@ export function isPublic(symbol: ts.Symbol): boolean {
   const hidden = ts.ModifierFlags.Private | ts.ModifierFlags.Protected
   if (ts.getCombinedModifierFlags(declaration) & hidden) return false
   return !ts.getJSDocTags(declaration).some(({ tagName }) => {
-    return ['deprecated', 'internal'].includes(tagName.text)
+    return ['deprecated', 'hidden', 'internal'].includes(tagName.text)
   })
 }
 

@@ -32,7 +32,9 @@ export interface KvRevision {
 
 /** A key with its value. */
 export interface KvEntry extends KvRevision {
+  /** The name under which the value is stored. */
   readonly key: string
+  /** The stored bytes. */
   readonly value: Uint8Array
 }
 

@@ -18,6 +18,7 @@ type OutgoingBytes = Uint8Array & { readonly buffer: any }
 export interface LogRecord {
   /** The log index of the record's first entry. The indexes of two records can be far apart. */
   readonly index: number
+  /** The encoded entries. The storage must return them unchanged. */
   readonly bytes: Uint8Array
 }
 

@@ -27,19 +27,27 @@ import type { FeatureStatus, MachineStats } from '../state-machine/index.ts'
 export type ServerRole = Role['kind'] | 'stopped'
 
 export interface ServerStatus {
+  /** This server's name. */
   readonly id: ServerId
+  /** This server's role in Raft. A learner has the role `follower`. */
   readonly role: ServerRole
+  /** This server's current term. Each election begins a higher term. */
   readonly term: Term
+  /** The server that has this server's vote in the current term; null if it has not voted. */
   readonly votedFor: ServerId | null
+  /** The leader of the current term; null if this server knows none, or has stopped. */
   readonly leaderId: ServerId | null
   /** The address at which clients reach the leader; null if unknown. */
   readonly leaderAddress: string | null
+  /** Index of the last entry that this server knows to be committed. */
   readonly commitIndex: LogIndex
   /** Index of the last entry that the state machine applied. */
   readonly lastApplied: LogIndex
   /** Index of the first entry in the log. A snapshot covers the entries before it. */
   readonly firstLogIndex: LogIndex
+  /** Index of the last entry in this server's log. It may not be durable or committed yet. */
   readonly lastLogIndex: LogIndex
+  /** Term of the entry at `lastLogIndex`. */
   readonly lastLogTerm: Term
   /** Index of the last entry that is durable on this server's disk. */
   readonly durableIndex: LogIndex
@@ -49,9 +57,11 @@ export interface ServerStatus {
   readonly snapshotBytes: number
   /** Why the server could not store its latest snapshot, or one for a backup or a transfer. */
   readonly snapshotFailure?: string | undefined
+  /** The voters in this server's newest configuration; the new voters if it is joint. */
   readonly voters: readonly ServerId[]
   /** The old voters of a joint configuration; null in any other configuration. */
   readonly votersOld: readonly ServerId[] | null
+  /** The members that receive the log, but do not vote. */
   readonly learners: readonly ServerId[]
   /** This server's membership in the cluster, as far as it knows. */
   readonly part: Part
@@ -69,6 +79,7 @@ export interface ServerStatus {
   readonly uptimeMs: Milliseconds
   /** The number of client proposals without an answer. `queriesWaiting`: the same for queries. */
   readonly requestsWaiting: number
+  /** The number of client queries without an answer. */
   readonly queriesWaiting: number
   /** Number of saves that are not durable yet. */
   readonly savesPending: number
@@ -88,6 +99,10 @@ export interface ServerStatus {
    * different digests, their states differ.
    */
   readonly digest: string
+  /**
+   * Values that the store, the databases and other state machines report, such as their sizes. For
+   * the keys, see "Status of the state machines" in docs/reference/monitoring.md.
+   */
   readonly machine: MachineStats
   /** The release of Kontiki that the server runs, and the version of its protocol. */
   readonly versions: { readonly release: string; readonly protocol: number }
@@ -183,6 +198,7 @@ export type Part = 'voter' | 'learner' | 'joining' | 'removed'
 export interface RecentEvent {
   /** Time since the event last happened. */
   readonly agoMs: Milliseconds
+  /** The type of the event. */
   readonly kind: Notice['kind']
   /** The event as in a log line, without the server's name. */
   readonly text: string
@@ -191,8 +207,11 @@ export interface RecentEvent {
 }
 
 export interface PeerStatus {
+  /** The peer's name. */
   readonly id: ServerId
+  /** Index of the last entry that the peer has confirmed to this leader; 0 if there is none. */
   readonly matchIndex: LogIndex
+  /** Index of the next entry that the leader will send to the peer. */
   readonly nextIndex: LogIndex
   /** Number of entries that the leader does not know to be on this server. */
   readonly lag: number

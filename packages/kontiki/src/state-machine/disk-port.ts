@@ -4,6 +4,7 @@ import type { MachineStats } from './state-machine.ts'
 
 /** A command for an on-disk state machine. All its fields are the same on every server. */
 export interface DiskCommand {
+  /** The bytes that the client has proposed. */
   readonly command: Uint8Array
   /** The command's index in the log. */
   readonly index: LogIndex
@@ -15,6 +16,7 @@ export interface DiskCommand {
 
 /** Commands that an on-disk state machine stores in one atomic change. */
 export interface DiskBatch {
+  /** The committed commands to apply, in the order of the log. */
   readonly commands: readonly DiskCommand[]
   /** The active version of the state machine, which all members support. */
   readonly version: number

@@ -18,6 +18,7 @@ import type { ClientId } from './session-encoding.ts'
 export interface ApplyContext {
   /** The command's index in the log. It only increases, so it can serve as a fencing token. */
   readonly index: LogIndex
+  /** The term of the leader that added the command to the log. */
   readonly term: Term
   /**
    * The cluster's time: how long the cluster has had a leader that served sessions. It is stored in
@@ -26,7 +27,10 @@ export interface ApplyContext {
   readonly timeMs: Milliseconds
 }
 
-/** Values that a state machine adds to the status of its server. */
+/**
+ * Values that a state machine adds to the status of its server. For Kontiki's own keys, see
+ * "Status of the state machines" in docs/reference/monitoring.md.
+ */
 export type MachineStats = Readonly<Record<string, string | number | boolean>>
 
 /** A digest of a state. */

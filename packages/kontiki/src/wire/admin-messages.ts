@@ -50,11 +50,15 @@ export type AdminAnswer =
  * enough entries or the last attempt has failed.
  */
 export interface SnapshotAnswer {
+  /** Identifies the type of the answer. */
   readonly kind: 'snapshot'
+  /** The name of the server that has sent this answer. */
   readonly id: ServerId
   /** The last entry that the durable snapshot covers; 0 if there is none. */
   readonly snapshotIndex: LogIndex
+  /** The size of the snapshot's content; 0 if there is no snapshot. */
   readonly snapshotBytes: number
+  /** The index of the last entry that the server's state machine has applied. */
   readonly lastApplied: LogIndex
   /** Why the last attempt failed; null if none has failed since the last snapshot. */
   readonly failure: string | null
@@ -84,8 +88,11 @@ interface AdminRefusal {
 
 /** The members of the cluster and their state, as the leader sees them. */
 export interface MembersAnswer {
+  /** Identifies the type of the answer. */
   readonly kind: 'members'
+  /** The name of the leader, which has sent this answer. */
   readonly leaderId: ServerId
+  /** The leader's term. */
   readonly term: Term
   /** The log index of the newest configuration; 0 for the initial configuration. */
   readonly index: LogIndex
@@ -94,9 +101,13 @@ export interface MembersAnswer {
    * term.
    */
   readonly isSettled: boolean
+  /** The index of the last entry in the leader's log. */
   readonly lastLogIndex: LogIndex
+  /** The index of the last entry that the leader knows to be committed. */
   readonly commitIndex: LogIndex
+  /** The upper end of the range from which the leader's election timeout is chosen. */
   readonly electionTimeoutMaxMs: Milliseconds
+  /** All voters and learners in the newest configuration. */
   readonly members: readonly Member[]
   /** While the leader copies its on-disk state machines for a transfer: the bytes copied so far. */
   readonly preparedBytes?: number | undefined
@@ -109,11 +120,13 @@ export interface MembersAnswer {
 export type MemberPart = 'voter' | 'learner' | 'joining' | 'leaving'
 
 export interface Member {
+  /** The member's name. */
   readonly id: ServerId
   /** The address in the configuration; '' if it has none. */
   readonly address: string
   /** The address at which the leader now reaches the server, if it differs; otherwise null. */
   readonly movedTo: string | null
+  /** Whether the member is a voter or a learner, or is joining or leaving the voters. */
   readonly part: MemberPart
   /** The last entry that the server has confirmed. */
   readonly matchIndex: LogIndex

@@ -20,6 +20,7 @@ export interface ConsoleSettings {
 
 /** An action of the console or of `kontiki queue` that has had an effect, or may have. */
 export interface ConsoleAuditEvent {
+  /** The action that was requested. */
   readonly action:
     | 'put'
     | 'delete'
@@ -37,6 +38,7 @@ export interface ConsoleAuditEvent {
   readonly by: string
   /** The IP address of the browser or of the command. */
   readonly address: string
+  /** `ok`: the action has taken effect. `unknown`: it may or may not have taken effect. */
   readonly outcome: 'ok' | 'unknown'
   /** The key that was changed or deleted. */
   readonly key?: string

@@ -24,8 +24,11 @@ import {
 export interface KnexConfig {
   /** A subclass of Knex's `Client`, typed `never` so that every version of Knex accepts it. */
   readonly client: never
+  /** A placeholder that Knex requires. No file with this name is opened. */
   readonly connection: { readonly filename: string }
+  /** Makes Knex insert NULL for a missing value, because SQLite has no `DEFAULT` in `VALUES`. */
   readonly useNullAsDefault: true
+  /** The size of Knex's pool, which limits the number of queries in progress. */
   readonly pool: { readonly min: number; readonly max: number }
 }
 

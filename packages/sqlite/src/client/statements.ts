@@ -25,7 +25,9 @@ import type { StatementReporter } from './telemetry.ts'
 
 /** A statement of a batch. */
 export interface BatchStatement {
+  /** The text of one SQL statement. */
   readonly sql: string
+  /** The values for the statement's placeholders. */
   readonly params?: Params
   /** The batch fails unless the statement returns this many rows, or changes this many. */
   readonly expectRows?: number

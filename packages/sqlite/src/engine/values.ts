@@ -21,7 +21,9 @@ export type Row = Record<string, SqlValue>
 
 /** The result of a statement, with each row as an array. */
 export interface Table {
+  /** The names of the result's columns. */
   readonly columns: readonly string[]
+  /** The returned rows. Each is an array of values in the order of `columns`. */
   readonly rows: readonly (readonly SqlValue[])[]
   /** The number of rows that an INSERT, UPDATE or DELETE has changed. */
   readonly changes: number

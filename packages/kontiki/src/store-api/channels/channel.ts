@@ -29,6 +29,7 @@ import { readStats } from './stats.ts'
 export interface ChannelMessage<Message> {
   /** The same for all subscribers. Pass it as `after` to resume. Do not sort by it. */
   readonly id: string
+  /** The value that was published. */
   readonly message: Message
 }
 

@@ -22,6 +22,7 @@ const leaseClosedError = new StoreError('leaseNotFound')
  * are deleted when it ends.
  */
 export class Lease {
+  /** Identifies the lease. The keys that are attached to it have this `leaseId`. */
   readonly id: bigint
   readonly #ttlMs: number
   readonly #actions: LeaseActions

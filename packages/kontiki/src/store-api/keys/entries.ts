@@ -8,7 +8,9 @@ import { textOf } from '../connection/connection.ts'
 
 /** A key with its value. Revisions count the changes of the whole store. */
 export interface StoreEntry<Value> {
+  /** The key, without the prefix of the keyspace through which it was read. */
   readonly key: string
+  /** The decoded value. */
   readonly value: Value
   /** Number of puts since the key was created, including the first. */
   readonly version: number

@@ -151,6 +151,7 @@ export interface StoreTransaction<Value> {
 export interface TransactionOutcome<Value> {
   /** Whether the conditions held. */
   readonly succeeded: boolean
+  /** The store's revision after the transaction. All of its changes have this revision. */
   readonly revision: number
   /** For each `get`, in order: the key with its value, or null if it does not exist. */
   readonly entries: readonly (StoreEntry<Value> | null)[]

@@ -189,6 +189,7 @@ export interface Leadership extends LockHandle {
 
 /** The leader of an election, as all clients see it. */
 export interface ElectedLeader {
+  /** The leader's name: the `candidate` setting of its campaign, or that setting's default. */
   readonly candidate: string
   /** The fencing token of the leader. Each leader has a higher one than those before it. */
   readonly fencingToken: number

@@ -54,12 +54,15 @@ export type JobState = (typeof jobStates)[number]
 
 /** A job, as `queue.get` and `queue.jobs` return it. Times are milliseconds since 1970. */
 export interface Job<Input = unknown, Result = unknown> {
+  /** Identifies the job in its queue. `add` returns it. */
   readonly id: string
+  /** The job's state. A job with a delay, or between two attempts, is `waiting`. */
   readonly state: JobState
   /** The number of attempts that have started. */
   readonly attempt: number
+  /** The job's priority. Workers start all due jobs of a higher priority first. */
   readonly priority: JobPriority
-  /** When the next or the last attempt was due. */
+  /** When the next or the last attempt was due, in milliseconds since 1970. */
   readonly dueAt: number
   /** Absent when the job is done. */
   readonly input?: Input
@@ -67,7 +70,7 @@ export interface Job<Input = unknown, Result = unknown> {
   readonly result?: Result
   /** The message of the last failed attempt. Absent when the job is done. */
   readonly error?: string
-  /** When the job was done, or has failed. */
+  /** When the job was done, or has failed, in milliseconds since 1970. */
   readonly finishedAt?: number
 }
 
