@@ -10,14 +10,16 @@ import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:f
 import { tmpdir } from 'node:os'
 import { join, posix } from 'node:path'
 
-const forContributors = /^(ARCHITECTURE|CONTRIBUTING|bench|scripts|docs\/(decisions|internals))\b/
+const forContributors =
+  /^(ARCHITECTURE|CONTRIBUTING|bench|scripts|docs\/(decisions|internals)|packages\/\w+\/src)\b/
 /** The pages among those that users need too, or that help texts and errors name. */
 const forUsers = [
   ...['0060', 'dissertation-map', 'linearizability', 'performance', 'platforms', 'scenarios'],
   ...['sessions', 'simulation', 'snapshots', 'storage', 'torture', 'wire'],
 ]
-const isOmitted = (path: string): boolean =>
-  forContributors.test(path) && !forUsers.some((page) => path.includes(`/${page}`))
+const isForUsers = (path: string): boolean =>
+  path.startsWith('docs/') && forUsers.some((page) => path.includes(`/${page}`))
+const isOmitted = (path: string): boolean => forContributors.test(path) && !isForUsers(path)
 
 const tracked = new Set(spawnSync('git', ['ls-files', '-z']).stdout?.toString().split('\0'))
 const built = /^(bin|course|packages\/\w+)\/dist\//
