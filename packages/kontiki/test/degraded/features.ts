@@ -145,10 +145,21 @@ export const features: Readonly<Record<string, Feature>> = {
     const before = await store.channel(key).currentId()
     expect((await store.channel(key).publish(1)).id).not.toBe(before)
   }),
-  'channel.subscribe': runningJob(async ({ store, name, key, loop }) => {
+  'channel.subscribe': runningJob(async ({ service, store, name, key, loop }) => {
     const subscriber = loop(async (report) => {
-      for await (const { message } of store.channel(name).subscribe()) report(message)
+      const beganBeforeRestore = !service.wasRestored
+      try {
+        for await (const { message } of store.channel(name).subscribe()) report(message)
+      } catch (error) {
+        if (!beganBeforeRestore || !service.wasRestored) throw error
+        expect(error).toMatchObject({ code: 'compacted' })
+        // As the manual advises after a restore: subscribe again, and reload the state.
+        const subscription = store.channel(name).subscribe()
+        report((await store.get(name))?.value)
+        for await (const { message } of subscription) report(message)
+      }
     })
+    if (service.wasRestored) await store.put(name, key)
     await store.channel(name).publish(key)
     await subscriber.reports(key)
   }),

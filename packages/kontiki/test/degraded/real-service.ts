@@ -68,6 +68,7 @@ export class RealService extends Service {
     const file = join(this.#folder, 'backup')
     await writeFile(file, await this.backup())
     await this.stop('cba')
+    this.wasRestored = true
     for (const id of 'abc') {
       const dataDir = this.dataDirOf(id)
       await rm(dataDir, { recursive: true })

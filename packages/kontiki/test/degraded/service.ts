@@ -38,6 +38,7 @@ export abstract class Service {
   readonly members = new Map<string, Member>()
   /** The member whose process is paused. */
   frozen: string | null = null
+  wasRestored = false
   /** The codes of the warnings of all members. */
   readonly warnings = new Set<string>()
   /** A call that takes longer counts as waiting. */
