@@ -172,8 +172,13 @@ export const simulatedConditions = {
       },
       {
         lacks: 'copy',
-        outcome: /^TIMEOUT: .*has waited for/,
+        outcome: /^TIMEOUT: .*(has waited for|it waited for other writes)/,
         reason: 'a SQL write waits behind one that has no space',
+      },
+      {
+        lacks: 'jobs',
+        outcome: /^TIMEOUT: add to the queue .*: the cluster has not answered$/,
+        reason: 'the check of the quota waits for an earlier job that has no space',
       },
       staleCopyOf('c'),
     ],
