@@ -206,6 +206,7 @@ describe('a cluster that has lost its majority', () => {
     const only = ['--servers', `${survivor}=${address}`]
     const serve = ['serve', '--id', survivor, ...only, '--data-dir', 'new']
     const run = store.workplace.start(serve)
+    await run.says(/became leader/)
     expect((await store.run(['kv', 'incr', 'n', ...only])).stdout).toBe('42\n')
     // A server of the old cluster returns: neither accepts the other as a member.
     const [old] = others as [string]
