@@ -84,7 +84,7 @@ export class RealService extends Service {
 
   /** The only place that opens a real member. */
   protected async openMember(id: string, start: Start): Promise<Member> {
-    const previous = libraryVersions.at(-1) as string
+    const previous = start.release ?? (libraryVersions.at(-1) as string)
     const library = start.isPrevious ? await loadRelease(previous, this.atEnd) : current
     const member = await library.kontiki.openStore({
       ...this.placeOf(id, start),
