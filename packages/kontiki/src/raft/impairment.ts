@@ -39,7 +39,7 @@ const pausedShareMax = 1 / 4
  */
 const transferCooldownMs: Milliseconds = 600_000
 
-/** Records that the driver could not apply a committed entry yet. */
+/** Records that the driver could not read or apply a committed entry yet. */
 export function recordApplyBacklog(raft: RaftState): void {
   const { applyBacklog, commitIndex, lastApplied, now } = raft
   if (!raft.options.tolerateSlowDisks || lastApplied < (applyBacklog?.goalIndex ?? 0)) return

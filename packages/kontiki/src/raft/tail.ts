@@ -4,6 +4,7 @@
  * the page at each reader's position, and for the next page, so that a reader seldom waits.
  */
 
+import { recordApplyBacklog } from './impairment.ts'
 import type { RaftState } from './state.ts'
 import { type EntriesRead, estimateEntryMemory, type StoredEntries } from './stored-entries.ts'
 import type { Entry, LogIndex } from './types.ts'
@@ -22,6 +23,9 @@ export function manageLogTail(raft: RaftState): void {
   releaseOldEntries(raft, stored)
   const needed: (readonly Entry[])[] = []
   requirePages(raft, stored, raft.lastApplied + 1, needed)
+  // A read that hangs stalls the state machine, and no save may be pending to reveal the bad disk.
+  const waitsForRead = raft.lastApplied < raft.commitIndex && !log.isLoaded(raft.lastApplied + 1)
+  if (waitsForRead) recordApplyBacklog(raft)
   if (role.kind === 'leader') {
     for (const peer of role.peers.values()) requirePages(raft, stored, peer.nextIndex, needed)
   }

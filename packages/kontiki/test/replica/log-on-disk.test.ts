@@ -116,6 +116,25 @@ test('entries that a restart left on the disk can be replaced', () => {
   world.catchUp(world.restart(deposed), leader)
 })
 
+test('a read that hangs counts as a stalled state machine, until the disk answers', () => {
+  const { world, leader, lagging, diskOf } = start({ tolerateSlowDisks: true })
+  world.write(leader, 100)
+  world.run(timeoutMs)
+  const again = world.restart(lagging)
+  const { state } = again.replica
+  const disk = diskOf(again)
+  const { soon } = disk
+  const hanging: (() => void)[] = []
+  Object.assign(disk, { soon: (answer: () => void) => hanging.push(answer) })
+  world.runUntil(() => state.machineIsStalled, 'the stall is noticed')
+  expect(again.replica.status().savesPending).toBe(0)
+
+  Object.assign(disk, { soon })
+  for (const answer of hanging) soon(answer)
+  world.catchUp(again, leader)
+  world.runUntil(() => !state.machineIsStalled, 'the stall has ended')
+})
+
 describe('a snapshot does not trim the log', () => {
   function lag(raft: Partial<RaftOptions> = {}) {
     const started = start(raft)
