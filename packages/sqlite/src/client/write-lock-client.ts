@@ -28,6 +28,13 @@ const activationPauseMs = 250
 /** How often a transaction that holds the write lock checks why its member's copy is behind. */
 const stallCheckMs = 250
 
+/**
+ * How long an exclusive lock is first held while the member's copy is behind. The member may need
+ * the leader's file, which is not sent during such a lock (`independent-copies.ts`). The time
+ * doubles with each attempt, so that a member that is only slow keeps the lock in the end.
+ */
+const exclusiveCatchUpMs = 2000
+
 /** A write with a shorter timeout is urgent: its patience may not last for a phase of each kind. */
 const patientTimeoutMsMin = 1000
 
@@ -106,7 +113,11 @@ export class WriteLockClient {
   /**
    * Resolves when a transaction has the write lock, and a member's own copy has all earlier writes.
    */
-  async take(deadline: Deadline, settings: WriteLockSettings): Promise<WriteLock> {
+  async take(
+    deadline: Deadline,
+    settings: WriteLockSettings,
+    catchUpMs: number = settings.claim === '' ? Infinity : exclusiveCatchUpMs,
+  ): Promise<WriteLock> {
     const route = this.#route
     if (this.#stalledIndex !== null) {
       await waitForIndex(route, this.#stalledIndex, deadline)
@@ -144,7 +155,7 @@ export class WriteLockClient {
       waitForLock(route, request, time, onWait),
     )
     try {
-      if (await this.#catchesUp(index, deadline)) return lock
+      if (await this.#catchesUp(index, deadline, catchUpMs)) return lock
     } catch (error) {
       lock.leave()
       throw error
@@ -152,7 +163,7 @@ export class WriteLockClient {
     // Wait without the lock, or this member would stop the transactions of all others.
     this.#stalledIndex = index
     lock.leave()
-    return this.take(deadline, settings)
+    return this.take(deadline, settings, 2 * catchUpMs)
   }
 
   /** Waits until the writes just called are applied, or have asked for the write lock. */
@@ -169,15 +180,19 @@ export class WriteLockClient {
     await earlier
   }
 
-  /** Waits until the member's copy has applied `index`. Gives up if the member is unhealthy. */
-  #catchesUp(index: number, deadline: Deadline): boolean | Promise<boolean> {
+  /**
+   * Waits until the member's copy has applied `index`. Gives up after `catchUpMs`, or if the member
+   * is unhealthy.
+   */
+  #catchesUp(index: number, deadline: Deadline, catchUpMs: number): boolean | Promise<boolean> {
     const route = this.#route
     if (this.#stalledIndex !== null) return false
     const reaching = waitForIndex(route, index, deadline)
     if (reaching === undefined) return true
+    const giveUpAt = route.runtime.now() + catchUpMs
     return new Promise((resolve, reject) => {
       const stop = repeat(route.runtime, stallCheckMs, () => {
-        if (route.problem?.()) resolve(false)
+        if (route.problem?.() || route.runtime.now() >= giveUpAt) resolve(false)
       })
       reaching.then(() => resolve(true), reject).finally(stop)
     })
