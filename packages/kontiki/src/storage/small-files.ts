@@ -15,7 +15,7 @@ import {
   startRecordName,
   termBoundName,
 } from './directory-files.ts'
-import { isDamage, isFull, isMissing, isUnreadable } from './errors.ts'
+import { diskFailed, isDamage, isFull, isMissing, isUnreadable } from './errors.ts'
 import { segmentNumbers } from './segments.ts'
 
 /** An empty marker file: a cluster exists, so this server must never bootstrap one. */
@@ -203,6 +203,7 @@ export function repairSmallFiles(disk: Disk, checksum: Checksum): string[] {
   // With no segment and none of these files, the directory was emptied on purpose: restore nothing.
   const marks = [termBoundName, startCountName, startRecordName]
   const isUsed = segmentNumbers(names).length > 0 || marks.some((name) => names.includes(name))
+  if (isUsed && !names.includes(identityName)) requireReadableCopy(disk, identityName)
   for (const name of isUsed ? [identityName, clusterRecordName] : []) {
     if (isIntact(name) || !isIntact(copyNames.get(name) as string)) continue
     restoreFromCopy(disk, name)
@@ -217,6 +218,16 @@ export function repairSmallFiles(disk: Disk, checksum: Checksum): string[] {
     lines.push(`${problem(name)}; it was written again`)
   }
   return lines
+}
+
+/** Throws if a file's copy cannot be read. The disk may recover, so the file is not lost yet. */
+function requireReadableCopy(disk: Disk, name: string): void {
+  const copy = copyNames.get(name) as string
+  try {
+    if (disk.list().includes(copy)) disk.read(copy)
+  } catch (error) {
+    throw diskFailed(disk.path, 'read', copy, null, error)
+  }
 }
 
 /** Returns the name of the server that a directory belongs to; null if it has none yet. */

@@ -189,3 +189,16 @@ test.each(['intact', 'damaged', 'missing'])(
     }
   },
 )
+
+test('a start without identity.json blames the disk while the copy is unreadable', () => {
+  const { disk } = running()
+  const before = disk.read('identity.json').slice()
+  disk.remove('identity.json')
+  disk.fate = ({ what }) => {
+    if (what === 'read') throw systemError('EIO')
+  }
+  expect(() => repairSmallFiles(disk, checksum)).toThrow(/identity\.copy: EIO.*check the disk/)
+  disk.fate = () => {}
+  repairSmallFiles(disk, checksum)
+  expect(disk.read('identity.json')).toEqual(before)
+})
