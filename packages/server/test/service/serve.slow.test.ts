@@ -37,7 +37,9 @@ describe('a server', () => {
     store = await Store.make(['only'])
     const timeouts = async (): Promise<unknown> => {
       const { stdout } = await store.run(['status', '--json'])
-      return JSON.parse(stdout).servers[0].status.electionTimeoutMs
+      // On a busy host, the timeout in use adapts to the pauses of the process.
+      const { status } = JSON.parse(stdout).servers[0]
+      return status.configuredElectionTimeoutMs ?? status.electionTimeoutMs
     }
     await store.startIn({ KONTIKI_ELECTION_TIMEOUT: undefined }, 'only')
     const { electionTimeoutMinMs, electionTimeoutMaxMs } = raftDefaults
