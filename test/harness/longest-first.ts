@@ -7,6 +7,7 @@ import { BaseSequencer, type TestSpecification } from 'vitest/node'
  */
 const first = [
   'store-api/memory.slow',
+  'degraded/thread.slow',
   'documents/installation.slow',
   'commands/torture.slow',
   'etcd-program/procedures.slow',
@@ -22,7 +23,6 @@ const first = [
   'degraded/simulated.slow',
   'scripts/sqlite.slow',
   'documents/test-runners.slow',
-  'degraded/thread.slow',
 ]
 
 function rankOf({ moduleId }: TestSpecification): number {

@@ -5,8 +5,7 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import type { Admin, KontikiError } from 'kontiki'
-import { onTestFinished } from 'vitest'
-import { type AtEnd, directory, kontiki } from '../../../../test/harness/built-stores.ts'
+import { directory, kontiki } from '../../../../test/harness/built-stores.ts'
 import { freePorts } from '../../../../test/harness/waiting.ts'
 import { libraryVersions, loadRelease } from '../../../../test/releases/libraries.ts'
 import { type Caller, limits, type Member, machinesOf, Service, type Start } from './service.ts'
@@ -32,10 +31,9 @@ export class RealService extends Service {
     return new RealService(await freePorts(3))
   }
 
-  constructor(ports: readonly number[], atEnd: AtEnd = onTestFinished) {
+  constructor(ports: readonly number[]) {
     super()
-    this.atEnd = atEnd
-    this.#folder = directory(atEnd)
+    this.#folder = directory(this.atEnd)
     this.addresses = Object.fromEntries(ports.map((port, at) => ['abcd'[at], `127.0.0.1:${port}`]))
     this.admin = kontiki.openAdmin({ servers: this.addresses })
     this.atEnd(() => this.admin.close())

@@ -34,8 +34,7 @@ export interface Start {
 }
 
 export abstract class Service {
-  /** A concurrent test replaces this by the function of its context. */
-  atEnd = onTestFinished
+  readonly atEnd = onTestFinished
   /** The members that run. */
   readonly members = new Map<string, Member>()
   /** The member whose process is paused. */

@@ -88,12 +88,10 @@ export function testTable<Kind extends Service>(
   })
 }
 
-/** A concurrent test passes the `expect` of its context. */
 export async function runRow<Kind extends Service>(
   service: Kind,
   condition: Condition<Kind>,
   moment: Moment,
-  { soft } = expect,
 ) {
   await (condition.create?.(service) ?? service.start('abc'))
   await service.ready()
@@ -115,7 +113,7 @@ export async function runRow<Kind extends Service>(
   await condition.begin(service)
   const failed = await useAll()
   const { reasons: failures, unexcused } = reasonsOf(failed, condition)
-  soft(unexcused, 'under the condition').toEqual([])
+  expect.soft(unexcused, 'under the condition').toEqual([])
   const waiting = failed.filter(({ outcome }) => outcome === 'waits')
   await service.eventually(() => expectReports(service, condition))
   for (const id of condition.unhealthy ?? '') {

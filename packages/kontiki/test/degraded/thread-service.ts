@@ -13,7 +13,7 @@ export class ThreadService extends RealService {
   #thaw = (): void => {}
 
   constructor(ports: readonly number[], context: TestContext) {
-    super(ports, context.onTestFinished)
+    super(ports)
     this.#context = context
     const code = `export const machines = (${machinesOf})({ kontiki, sqlite })`
     this.thread = writeModule(code, this.atEnd)

@@ -1,4 +1,7 @@
-/** The table with each member in a thread. The rows mostly wait, so they run concurrently. */
+/**
+ * The table with each member in a thread. A row keeps a whole core busy with its threads and helper
+ * processes, so the rows run one at a time.
+ */
 import { beforeAll, test } from 'vitest'
 import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
 import { freePorts } from '../../../../test/harness/waiting.ts'
@@ -46,10 +49,8 @@ beforeAll(async () => void (await provideDriver()), 900_000)
 
 for (const [title, shared] of Object.entries({ ...simulatedConditions, ...realConditions })) {
   const row = { ...(shared as Condition), ...realSteps[title] }
-  // Load lengthens the election timeout, which all calls of one row must wait for.
-  const options = { timeout: 400_000, concurrent: title !== 'the leader is frozen' }
   const atBothMoments = test.for(['before', 'after'] as const)
-  atBothMoments(`${title}, %s the first use`, options, async (moment, context) => {
-    await runRow(new ThreadService(await freePorts(4), context), row, moment, context.expect)
+  atBothMoments(`${title}, %s the first use`, { timeout: 400_000 }, async (moment, context) => {
+    await runRow(new ThreadService(await freePorts(4), context), row, moment)
   })
 }
