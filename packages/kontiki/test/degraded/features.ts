@@ -147,19 +147,22 @@ export const features: Readonly<Record<string, Feature>> = {
   }),
   'channel.subscribe': runningJob(async ({ service, store, name, key, loop }) => {
     const subscriber = loop(async (report) => {
-      const beganBeforeRestore = !service.wasRestored
-      try {
-        for await (const { message } of store.channel(name).subscribe()) report(message)
-      } catch (error) {
-        if (!beganBeforeRestore || !service.wasRestored) throw error
-        expect(error).toMatchObject({ code: 'compacted' })
-        // As the manual advises after a restore: subscribe again, and reload the state.
-        const subscription = store.channel(name).subscribe()
-        report((await store.get(name))?.value)
-        for await (const { message } of subscription) report(message)
+      for (let hadGap = false; ; hadGap = true) {
+        const beganBeforeRestore = !service.wasRestored
+        try {
+          const subscription = store.channel(name).subscribe()
+          // As the manual advises after a gap: subscribe again, and reload the state.
+          if (hadGap) report((await store.get(name))?.value)
+          for await (const { message } of subscription) report(message)
+          return
+        } catch (error) {
+          const spansRestore = beganBeforeRestore && service.wasRestored
+          if (!spansRestore && !service.mayOutrunSubscribers) throw error
+          expect(error).toMatchObject({ code: 'compacted' })
+        }
       }
     })
-    if (service.wasRestored) await store.put(name, key)
+    if (service.wasRestored || service.mayOutrunSubscribers) await store.put(name, key)
     await store.channel(name).publish(key)
     await subscriber.reports(key)
   }),

@@ -39,6 +39,11 @@ export class RealService extends Service {
     this.atEnd(() => this.admin.close())
   }
 
+  /** A store that is short of space can keep less history than a pause of a busy host lasts. */
+  override get mayOutrunSubscribers(): boolean {
+    return this.warnings.has('STORE_NEARLY_FULL') || this.warnings.has('STORE_FULL')
+  }
+
   sleep(ms: number): Promise<void> {
     return sleep(ms, undefined, { ref: false })
   }

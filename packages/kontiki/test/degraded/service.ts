@@ -55,6 +55,11 @@ export abstract class Service {
   protected abstract openMember(id: string, start: Start): Promise<Member>
   protected abstract stopMember(id: string): Promise<void>
 
+  /** Whether a compaction may overtake a subscriber. In simulated time, no subscriber is late. */
+  get mayOutrunSubscribers(): boolean {
+    return false
+  }
+
   /** Starts members, each as at its last start except for `changes`. */
   async start(ids: string, changes: Partial<Start> = {}): Promise<void> {
     for (const id of ids) {
