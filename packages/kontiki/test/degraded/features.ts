@@ -189,7 +189,7 @@ export const features: Readonly<Record<string, Feature>> = {
     const queue = store.queue(key)
     expect([await queue.pause(), await queue.isPaused(), await queue.resume()]).not.toContain(false)
   }),
-  'RetryLater and queue.retryAll': runningJob(async ({ store, name, key, loop }) => {
+  'RetryLater and queue.retryAll': runningJob(async ({ service, store, name, key, loop }) => {
     const queue = store.queue<string>(name)
     const errors = new Map<string, Error[]>()
     const handle = (input: string): void => {
@@ -197,11 +197,15 @@ export const features: Readonly<Record<string, Feature>> = {
       const error = errors.get(input)?.shift()
       if (error !== undefined) throw error
     }
-    loop(() => queue.work(handle, { attempts: 1, onError() {} }))
+    // If a pause of a busy host ended the worker's lease, the job would lose its only attempt.
+    const ttl = `${service.patienceMs}ms`
+    loop(() => queue.work(handle, { attempts: 1, ttl, onError() {} }))
     await queue.add(key, { id: key })
-    expect((await queue.get(key, { wait: '1h' }))?.state).toBe('failed')
+    const failed = await queue.get(key, { wait: '1h' })
+    expect([failed?.state, failed?.error], failed?.error).toEqual(['failed', 'refused'])
     expect(await queue.retryAll()).toBeGreaterThan(0)
-    expect((await queue.get(key, { wait: '1h' }))?.state).toBe('done')
+    const retried = await queue.get(key, { wait: '1h' })
+    expect(retried?.state, retried?.error).toBe('done')
   }),
   'queue.counts': read(async ({ store, key }) => {
     expect((await store.queue(key).counts()).waiting).toBe(0)
