@@ -49,6 +49,13 @@ async function startProvider() {
   return { url, charged, holdNextCall: () => new Promise<number>((held) => holders.push(held)) }
 }
 
+/** Checks many orders at once, because the customers keep adding orders for the next check. */
+async function checkEach(orders: readonly Order[], check: (order: Order) => Promise<void>) {
+  for (let at = 0; at < orders.length; at += 30) {
+    await Promise.all(orders.slice(at, at + 30).map(check))
+  }
+}
+
 const placements: Record<string, Edit[]> = {
   'in the main thread': [],
   'in a thread': [
@@ -105,27 +112,24 @@ test.for(Object.entries(placements))(
     }
 
     async function expectPaid(orders: readonly Order[]): Promise<void> {
-      const check = async ({ customer, id }: Order) => {
+      await checkEach(orders, async ({ customer, id }) => {
         const key = `${customer.name}/${id}`
         const isPaid = async () => (await customer.get(`/orders/${id}`)).status === 'paid'
         await waitFor(`the order ${key} is paid`, isPaid)
         expect(provider.charged.has(key), key).toBe(true)
-      }
-      for (let at = 0; at < orders.length; at += 30) {
-        await Promise.all(orders.slice(at, at + 30).map(check))
-      }
+      })
     }
 
     /** Each payment job commits a receipt, whose version counts those commits. */
     async function expectOneReceiptEach(orders: readonly Order[]): Promise<void> {
-      const store = connectStore({ servers: fleet.addresses.join(), secret })
+      const store = connectStore({ servers: fleet.addresses.join(), secret, timeoutMs: 60_000 })
       try {
         const payments = store.queue('payments')
-        for (const { customer, id } of orders) {
+        await checkEach(orders, async ({ customer, id }) => {
           const key = `${customer.name}/${id}`
           expect(await payments.get(key, { wait: '60s' }), key).toMatchObject({ state: 'done' })
           expect(await store.get(`receipts/${key}`), key).toMatchObject({ version: 1 })
-        }
+        })
       } finally {
         await store.close()
       }
