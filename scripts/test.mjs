@@ -25,12 +25,16 @@ class Reporter extends DefaultReporter {
     super({ isTTY: isTerminal })
   }
 
-  /** Shows progress only on a terminal. Elsewhere only a failed slow file is shown at once. */
+  /** Without a terminal, shows only slow files: a line if the file has passed, else its tests. */
   printTestModule(module) {
     if (isTerminal || (slow && !module.ok())) super.printTestModule(module)
+    else if (slow) this.log(`${module.state()}: ${relative(root, module.moduleId)}`)
     // An interrupted run never reaches its report.
     for (const test of slow ? module.children.allTests('failed') : []) {
-      for (const { stack, diff = '' } of test.result().errors) this.log(`${stack}\n${diff}`)
+      for (const { stack, diff = '', cause } of test.result().errors) {
+        this.log(`${stack}\n${diff}`)
+        if (cause?.stack !== undefined) this.log(`Caused by: ${cause.stack}`)
+      }
     }
   }
 
