@@ -35,6 +35,8 @@ export interface SectorLossChances {
 export class SectorFile {
   /** The content that a process reads. */
   #bytes: Uint8Array
+  /** The memory of `#bytes`, followed by zeros, so that a growing file is rarely copied. */
+  #memory: Uint8Array
   /** For each unsynced sector, the older contents that the disk may still have. */
   readonly #olderVersions = new Map<number, Uint8Array[]>()
   /**
@@ -48,6 +50,7 @@ export class SectorFile {
   /** Creates a file whose content is durable. */
   constructor(bytes: Uint8Array) {
     this.#bytes = bytes
+    this.#memory = bytes
   }
 
   get size(): number {
@@ -65,9 +68,12 @@ export class SectorFile {
   /** Extends the file with zeros that are not durable yet. */
   grow(size: number): void {
     if (size <= this.#bytes.length) return
-    const bytes = new Uint8Array(size)
-    bytes.set(this.#bytes)
     const before = this.#bytes.length
+    if (size > this.#memory.length) {
+      this.#memory = new Uint8Array(Math.max(size, 2 * before))
+      this.#memory.set(this.#bytes)
+    }
+    const bytes = this.#memory.subarray(0, size)
     this.#bytes = bytes
     for (const sector of sectorsOf(before, size - before)) {
       if (this.#olderVersions.has(sector) || sector * sectorBytes < before) continue
@@ -149,6 +155,7 @@ export class SectorFile {
   /** Truncates the file, durably. A process that has it open can extend it again. */
   cut(size: number): void {
     this.#bytes = this.#bytes.slice(0, size)
+    this.#memory = this.#bytes
     this.#wasTruncated = true
     this.#olderVersions.clear()
     this.#sectorsWithFailedSync.clear()
