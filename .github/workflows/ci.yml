@@ -46,7 +46,7 @@ jobs:
     container:
       image: node:${{ matrix.node }}-bookworm
       options: --privileged --init
-    timeout-minutes: 90
+    timeout-minutes: 240
     strategy:
       fail-fast: false
       matrix:
