@@ -14,7 +14,8 @@ test('a value of nearly 15 MiB is put through each member, and survives a snapsh
   const [a, b] = await freePorts(2)
   const servers = { a: `127.0.0.1:${a}`, b: `127.0.0.1:${b}` }
   const requestBytesMax = 15 * 1024 * 1024
-  const raft = { electionTimeoutMinMs: 2000, electionTimeoutMaxMs: 4000 }
+  // As in etcd, a request may take five seconds plus two election timeouts. A busy host needs that.
+  const raft = { electionTimeoutMinMs: 15_000, electionTimeoutMaxMs: 20_000 }
   const open = async (id: string, bootstrap: boolean) => {
     const settings = { id, servers, dataDir: join(folder, id), bootstrap, raft, requestBytesMax }
     const { server, port } = await openMember(settings, { requestBytesMax })
@@ -35,4 +36,4 @@ test('a value of nearly 15 MiB is put through each member, and survives a snapsh
   await server.ready()
   const [stored] = (await client.call('kv/range', { key })).kvs
   expect([stored.version, stored.value === value]).toEqual(['2', true])
-}, 120_000)
+})
