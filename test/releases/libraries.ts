@@ -24,9 +24,9 @@ export const libraryVersions: readonly string[] = readdirSync(import.meta.dirnam
  * Unpacks a release for the running test, and returns the folder of its package. The release uses
  * the dependencies of this clone, and the SQLite driver of `provideDriver`.
  */
-export function installRelease(version: string, atEnd = onTestFinished): string {
+export function installRelease(version: string): string {
   const project = mkdtempSync(join(tmpdir(), 'kontiki-library-'))
-  atEnd(() => rmSync(project, { recursive: true, force: true }))
+  onTestFinished(() => rmSync(project, { recursive: true, force: true }))
   // Vitest leaves the files below node_modules to Node.
   const folder = join(project, 'node_modules/kontiki')
   mkdirSync(folder, { recursive: true })
@@ -38,8 +38,8 @@ export function installRelease(version: string, atEnd = onTestFinished): string 
 }
 
 /** Imports a release into the process of the running test. */
-export async function loadRelease(version: string, atEnd = onTestFinished): Promise<Library> {
-  const folder = installRelease(version, atEnd)
+export async function loadRelease(version: string): Promise<Library> {
+  const folder = installRelease(version)
   const load = (name: string) => import(join(folder, 'packages', name, 'dist/index.js'))
   return { kontiki: await load('kontiki'), sqlite: await load('sqlite') }
 }

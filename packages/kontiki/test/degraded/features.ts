@@ -252,14 +252,14 @@ export const features: Readonly<Record<string, Feature>> = {
     const connection = await prismaAdapter(db).connect()
     expect(await connection.executeRaw({ sql: insert, args: [], argTypes: [] })).toBe(1)
   }),
-  'db.backup': sqlRead(async ({ service, db }) => {
-    const path = join(directory(service.atEnd), 'backup.sqlite')
+  'db.backup': sqlRead(async ({ db }) => {
+    const path = join(directory(), 'backup.sqlite')
     await db.backup(path)
     expect(readFileSync(path).includes('CREATE TABLE notes')).toBe(true)
   }, isMember),
   // Only one caller imports, because each import replaces the whole database.
-  'db.import': sqlWrite(async ({ service, store: { machines }, key }) => {
-    const path = join(directory(service.atEnd), 'import.sqlite')
+  'db.import': sqlWrite(async ({ store: { machines }, key }) => {
+    const path = join(directory(), 'import.sqlite')
     const file = openDriver(path)
     file.exec(`CREATE TABLE "${key}" (n)`)
     file.close()

@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import type { Admin, KontikiError } from 'kontiki'
+import { onTestFinished } from 'vitest'
 import { directory, kontiki } from '../../../../test/harness/built-stores.ts'
 import { freePorts } from '../../../../test/harness/waiting.ts'
 import { libraryVersions, loadRelease } from '../../../../test/releases/libraries.ts'
@@ -33,10 +34,10 @@ export class RealService extends Service {
 
   constructor(ports: readonly number[]) {
     super()
-    this.#folder = directory(this.atEnd)
+    this.#folder = directory()
     this.addresses = Object.fromEntries(ports.map((port, at) => ['abcd'[at], `127.0.0.1:${port}`]))
     this.admin = kontiki.openAdmin({ servers: this.addresses })
-    this.atEnd(() => this.admin.close())
+    onTestFinished(() => this.admin.close())
   }
 
   /** A store that is short of space can keep less history than a pause of a busy host lasts. */
@@ -51,7 +52,7 @@ export class RealService extends Service {
   connect(): Caller {
     const machines = machinesOf(current)
     const client = kontiki.connectStore({ servers: this.addresses, machines, timeoutMs })
-    this.atEnd(() => client.close())
+    onTestFinished(() => client.close())
     return client
   }
 
@@ -88,7 +89,7 @@ export class RealService extends Service {
   /** The only place that opens a real member. */
   protected async openMember(id: string, start: Start): Promise<Member> {
     const previous = start.release ?? (libraryVersions.at(-1) as string)
-    const library = start.isPrevious ? await loadRelease(previous, this.atEnd) : current
+    const library = start.isPrevious ? await loadRelease(previous) : current
     const member = await library.kontiki.openStore({
       ...this.placeOf(id, start),
       ...limits,
@@ -100,7 +101,7 @@ export class RealService extends Service {
       >,
       thread: !start.isPrevious && (this.thread ?? false),
     })
-    this.atEnd(() => member.close())
+    onTestFinished(() => member.close())
     return member
   }
 

@@ -2,7 +2,7 @@
 import * as sqlite from '@kontiki/sqlite'
 import * as kontiki from 'kontiki'
 import { reportServer } from 'kontiki/internal/library'
-import { expect, onTestFinished } from 'vitest'
+import { expect } from 'vitest'
 
 export const limits = { quotaBytes: 2 ** 21, timeoutMs: 10_000 }
 
@@ -34,7 +34,6 @@ export interface Start {
 }
 
 export abstract class Service {
-  readonly atEnd = onTestFinished
   /** The members that run. */
   readonly members = new Map<string, Member>()
   /** The member whose process is paused. */

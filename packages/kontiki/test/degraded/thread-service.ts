@@ -1,6 +1,6 @@
 /** A real service with each member in a thread, which can freeze, and whose disk can be full. */
 import { join } from 'node:path'
-import type { TestContext } from 'vitest'
+import { onTestFinished, type TestContext } from 'vitest'
 import { directory } from '../../../../test/harness/built-stores.ts'
 import { SmallDisk } from '../../../../test/harness/small-disk.ts'
 import { freezeThread, writeModule } from '../link/modules.ts'
@@ -16,11 +16,11 @@ export class ThreadService extends RealService {
     super(ports)
     this.#context = context
     const code = `export const machines = (${machinesOf})({ kontiki, sqlite })`
-    this.thread = writeModule(code, this.atEnd)
+    this.thread = writeModule(code)
   }
 
   async freeze(id: string): Promise<void> {
-    this.#thaw = await freezeThread(this.member(id), this.atEnd)
+    this.#thaw = await freezeThread(this.member(id))
     this.frozen = id
   }
 
@@ -31,8 +31,8 @@ export class ThreadService extends RealService {
 
   /** Gives a member a file system of its own, before its start. */
   mountDisk(id: string): void {
-    const disk = new SmallDisk(join(directory(this.atEnd), 'disk'), 2 ** 28)
-    this.atEnd(() => disk.remove())
+    const disk = new SmallDisk(join(directory(), 'disk'), 2 ** 28)
+    onTestFinished(() => disk.remove())
     if (!disk.isMounted) this.#context.skip('this user cannot mount a small file system')
     this.#disks.set(id, disk)
   }

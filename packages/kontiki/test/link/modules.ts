@@ -3,13 +3,7 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { onTestFinished } from 'vitest'
-import {
-  type AtEnd,
-  directory,
-  kontiki,
-  library,
-  storeApi,
-} from '../../../../test/harness/built-stores.ts'
+import { directory, kontiki, library, storeApi } from '../../../../test/harness/built-stores.ts'
 import { waitFor } from '../../../../test/harness/waiting.ts'
 
 const sqliteUrl = new URL('../../../sqlite/dist/index.js', import.meta.url).href
@@ -20,8 +14,8 @@ export const compiled = {
 }
 
 /** Writes a module that has imported `kontiki` and `sqlite`. */
-export function writeModule(code: string, atEnd?: AtEnd): URL {
-  const path = join(directory(atEnd), 'module.mjs')
+export function writeModule(code: string): URL {
+  const path = join(directory(), 'module.mjs')
   const imports = `import * as kontiki from '${library}'; import * as sqlite from '${sqliteUrl}'`
   writeFileSync(path, `${imports}\n${code}`)
   return pathToFileURL(path)
@@ -50,7 +44,7 @@ export function shop({ kontiki, sqlite }: typeof compiled, step = 1, version = 1
 }
 
 /** Blocks the thread of a store's member. Resolves with the function that lets it continue. */
-export async function freezeThread(store: object, atEnd = onTestFinished): Promise<() => void> {
+export async function freezeThread(store: object): Promise<() => void> {
   const flag = new Int32Array(new SharedArrayBuffer(4))
   const block = '(_, flag) => Atomics.wait(flag, 0, Atomics.store(flag, 0, 1))'
   const module = `data:text/javascript,export const extend = ${block}`
@@ -61,6 +55,6 @@ export async function freezeThread(store: object, atEnd = onTestFinished): Promi
     Atomics.store(flag, 0, 0)
     Atomics.notify(flag, 0)
   }
-  atEnd(thaw)
+  onTestFinished(thaw)
   return thaw
 }
