@@ -52,6 +52,42 @@ test("the tutorial's service ends cleanly on SIGTERM while it waits for its clus
   expect(await program.end()).toMatchObject({ status: 0, stderr: '' })
 })
 
+test('the service of docs/guide/deploying.md serves after SIGTERM, but is not ready', async () => {
+  const blocks = blocksOf(readText('docs/guide/deploying.md')).map(({ code }) => code)
+  const step = (text: string) => blocks.find((code) => code.includes(text)) ?? expect.fail(text)
+  const [port] = await freePorts(1)
+  // The pause lasts until the test ends it with a second signal.
+  const service = `
+    import { openStore } from 'kontiki'
+    const store = await openStore({ dataDir: 'data' })
+    const app = async (request, response) => response.end(String(await store.increment('visits')))
+    const pause = () => new Promise((resolve) => {
+      process.once('SIGINT', resolve)
+      console.log('pausing')
+    })
+    ${step("'/ready'")}
+    ${step("'SIGTERM'").replace('sleep(', 'pause(')}
+    await store.ready()
+    httpServer.listen(${port}, '127.0.0.1', () => console.log('listening'))`
+  const get = async (path: string) => {
+    const response = await fetch(`http://127.0.0.1:${port}${path}`)
+    return `${response.status} ${await response.text()}`
+  }
+  const getAll = () => Promise.all(['/live', '/ready', '/'].map(get))
+  const cwd = linkedProject()
+  writeFileSync(join(cwd, 'main.mjs'), service)
+  const program = new Program([process.execPath, 'main.mjs'], { cwd })
+  await program.shows(/listening/)
+  expect(await getAll()).toEqual(['200 ok', '200 ok', '200 1'])
+
+  program.signal('SIGTERM')
+  await program.shows(/pausing/)
+  expect(await getAll()).toEqual(['200 ok', '503 stopping', '200 2'])
+
+  program.signal('SIGINT')
+  expect(await program.end()).toMatchObject({ status: 0, stderr: '' })
+})
+
 test('the deploy, the backup and the recovery of docs/guide/raft.md keep the counter', async () => {
   const blocks = blocksOf(readText('docs/guide/raft.md')).map(({ code }) => code)
   const step = (text: string) => blocks.find((code) => code.includes(text)) ?? expect.fail(text)
