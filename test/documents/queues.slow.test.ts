@@ -24,6 +24,7 @@ test('the outbox adds one job, even if its row is moved twice or follows a bad o
     "for (let n = 0; n < 1000 && (await db.all('SELECT * FROM outbox')).length > 1; n++) {",
     '  await Promise.allSettled([moveOutbox(), moveOutbox()])',
     '}',
+    'await moveRow(row)',
     "for await (const j of store.queue('mails').jobs('waiting')) console.log(j.input)",
     "console.log((await db.all('SELECT * FROM outbox')).map(({ id }) => id))",
     'await store.close()',
