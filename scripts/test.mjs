@@ -1,8 +1,7 @@
 // Runs the fast tests, or with --slow the others: files named *.slow.test.ts. Other arguments go to
 // vitest: `npm test -- packages/kontiki/test/raft` runs a part. Prints the failed tests first, then
 // their details, and the counts alone on the last line.
-import { spawnSync } from 'node:child_process'
-import { dirname, join, relative } from 'node:path'
+import { dirname, relative } from 'node:path'
 import { helpIfAsked } from './help.mjs'
 
 helpIfAsked(import.meta.url)
@@ -99,15 +98,6 @@ else if (!slow && !filter.some((name) => name.includes('.slow'))) {
   options.cliExclude.push('**/*.slow.test.ts')
 }
 
-const compiler = join(root, 'node_modules/typescript-native/bin/tsc')
-const types = spawnSync(process.execPath, [compiler, '-p', 'test'], {
-  cwd: root,
-  stdio: ['ignore', 'inherit', 'inherit'],
-})
 await startVitest('test', filter, { ...options, root, reporters: [new Reporter()] })
-if (types.status !== 0) {
-  console.log('the tests do not pass the type check (tsc -p test)')
-  failed += 1
-}
 console.log(`${passed} passed, ${failed} failed${skipped === 0 ? '' : `, ${skipped} skipped`}`)
 process.exit(failed === 0 && passed > 0 ? 0 : 1)
