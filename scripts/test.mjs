@@ -98,6 +98,10 @@ else if (!slow && !filter.some((name) => name.includes('.slow'))) {
   options.cliExclude.push('**/*.slow.test.ts')
 }
 
-await startVitest('test', filter, { ...options, root, reporters: [new Reporter()] })
+// The fast tests run much code, but each part only briefly, so V8's inlining costs more time than it
+// saves. The slow tests run with V8's defaults, as users' programs do.
+const overrides = slow ? {} : { test: { execArgv: ['--no-turbo-inlining'] } }
+
+await startVitest('test', filter, { ...options, root, reporters: [new Reporter()] }, overrides)
 console.log(`${passed} passed, ${failed} failed${skipped === 0 ? '' : `, ${skipped} skipped`}`)
 process.exit(failed === 0 && passed > 0 ? 0 : 1)
