@@ -21,7 +21,11 @@ export function imageFor(reference: string, folders: Folders): Image {
   return { root, ...JSON.parse(readFileSync(`${root}.json`, 'utf8')).Docker.config }
 }
 
-/** Debian with Node and the user `node`. Its npm trusts the authorities that the host trusts. */
+/**
+ * Debian with Node and the user `node`. Its npm trusts the authorities that the host trusts.
+ * Without OPENSSL_CONF, this build of Node looks for that file at its path on the host. It would
+ * refuse to start if the path is below /root, which the user `node` cannot enter.
+ */
 const baseImage = `
   container=$(buildah from scratch)
   root=$(buildah mount "$container")
@@ -31,8 +35,10 @@ const baseImage = `
   echo 'node:x:1000:' >>"$root/etc/group"
   install -d -o 1000 -g 1000 "$root/home/node"
   cp /etc/ssl/certs/ca-certificates.crt "$root/etc/authorities.crt"
+  cp "$NODE_PREFIX/ssl/openssl.cnf" "$root/etc/openssl.cnf"
   buildah config --env PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin \\
-    --env NODE_EXTRA_CA_CERTS=/etc/authorities.crt --cmd node "$container"
+    --env NODE_EXTRA_CA_CERTS=/etc/authorities.crt --env OPENSSL_CONF=/etc/openssl.cnf \\
+    --cmd node "$container"
   buildah commit --quiet --rm "$container" localhost/node:24-bookworm-slim`
 
 function buildAndUnpack(name: string, dockerfile: string): string {
