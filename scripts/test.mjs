@@ -98,8 +98,8 @@ else if (!slow && !filter.some((name) => name.includes('.slow'))) {
   options.cliExclude.push('**/*.slow.test.ts')
 }
 
-// The fast tests run much code, but each part only briefly, so V8's inlining costs more time than it
-// saves. With --slow, tests run with V8's defaults, as users' programs do.
+// The fast tests run much code, but each part only briefly, so V8's inlining costs more time
+// than it saves. With --slow, tests run with V8's defaults, as users' programs do.
 const overrides = slow ? {} : { test: { execArgv: ['--no-turbo-inlining'] } }
 
 await startVitest('test', filter, { ...options, root, reporters: [new Reporter()] }, overrides)
