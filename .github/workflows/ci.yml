@@ -28,6 +28,7 @@ jobs:
           - { node: 22, stages: fast }
           - { node: 24, stages: seeds fast node24 }
           - { node: 26, stages: fast }
+          - { node: 24, stages: scopes }
           - { node: 20, stages: tools driver slow samples }
     steps:
       - uses: actions/checkout@v4
@@ -56,6 +57,8 @@ jobs:
           - { node: 20, stages: etcd }
           - { node: 20, stages: driver runtimes wine }
           - { node: 24, stages: more-seeds more-node24 }
+          - { node: 24, stages: more-scopes docs }
+          - { node: 24, stages: pods }
     steps:
       - uses: actions/checkout@v4
       - uses: mamba-org/setup-micromamba@v2

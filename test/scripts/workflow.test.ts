@@ -1,0 +1,32 @@
+/** GitHub's workflow and `.ci/run` name the same stages. */
+import { readFileSync } from 'node:fs'
+import { expect, test } from 'vitest'
+import { parse } from 'yaml'
+
+interface Job {
+  readonly strategy?: { readonly matrix: { readonly include?: { readonly stages?: string }[] } }
+  readonly steps: { readonly run?: string }[]
+}
+
+const read = (path: string) => readFileSync(new URL(`../../${path}`, import.meta.url), 'utf8')
+const script = read('.ci/run')
+const { jobs } = parse(read('.github/workflows/ci.yml')) as { jobs: Record<string, Job> }
+
+/** Returns the arguments of `.ci/run` in all variants of a job. */
+function stagesOf({ strategy, steps }: Job): string[] {
+  const ofMatrix = (strategy?.matrix.include ?? []).map(({ stages }) => stages).join(' ')
+  return steps.flatMap(({ run = '' }) => {
+    const [command, ...stages] = run.replace(/\$\{\{ matrix\.stages \}\}/, ofMatrix).split(' ')
+    return command === '.ci/run' ? stages : []
+  })
+}
+
+test('the workflow runs each stage, and names no unknown one', () => {
+  const defined = [...script.matchAll(/^stage_([\w-]+)\(\)/gm)].map(([, name]) => name)
+  expect(new Set(Object.values(jobs).flatMap(stagesOf))).toEqual(new Set(defined))
+})
+
+test('a pull request runs the stages for changes', () => {
+  const required = /^for_changes=\(([^)]*)\)/m.exec(script)?.[1]?.trim().split(/\s+/)
+  expect(new Set(stagesOf(jobs.change as Job))).toEqual(new Set(required))
+})
