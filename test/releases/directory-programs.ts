@@ -1,7 +1,7 @@
 /**
  * Programs whose whole data directory is recorded: additional state machines, databases,
- * keys that expire, tasks, jobs, replay records, locks of other hosts, repairs, discovery, etcd's
- * import and the storage of `openReplica`. Do not change what they read.
+ * keys that expire, tasks, jobs, channels, replay records, locks of other hosts, repairs,
+ * discovery, etcd's import and the storage of `openReplica`. Do not change what they read.
  */
 import { createHash } from 'node:crypto'
 import fs, { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
@@ -323,6 +323,66 @@ async function replacedJobs({ kontiki }: Release, dataDir: string, snapshots: Sn
   }
 }
 
+/** Messages with their ids, published alone and together. The channel's key has expired since. */
+async function channelMessages({ kontiki }: Release, dataDir: string, snapshots: Snapshots) {
+  const settings = { ...settingsOf(dataDir, snapshots), historyMs: Infinity }
+  const store = await kontiki.openStore<string>(settings)
+  const channel = store.channel<unknown>('rooms/größe')
+  return {
+    async write(round: number) {
+      await store.putIfAbsent('first id', await channel.currentId())
+      await Promise.all([round, 'größe', null, [{ round }]].map((one) => channel.publish(one)))
+      await channel.publish(`end of ${round}`)
+      await store.put('last message', `end of ${round}`)
+    },
+    async read() {
+      const after = (await store.get('first id'))?.value
+      const last = (await store.get('last message'))?.value
+      const rows: unknown[] = []
+      for await (const { id, message } of channel.subscribe({ after })) {
+        rows.push([id, message])
+        if (message === last) break
+      }
+      return rows
+    },
+    close: () => store.close(),
+  }
+}
+
+/** Yearly tasks that were stopped before their first run, which has become due since. */
+async function pendingTasks({ kontiki }: Release, dataDir: string, snapshots: Snapshots) {
+  const store = await kontiki.openStore(settingsOf(dataDir, snapshots))
+  const statusOf = async (round: number) =>
+    (await store.get(`every/t${round}:status`))?.value ?? null
+  return {
+    async write(round: number) {
+      const stop = new AbortController()
+      const repeating = store.every(`t${round}`, '0 0 1 7 *', () => {}, { signal: stop.signal })
+      await waitFor('the status', () => statusOf(round))
+      stop.abort()
+      await repeating
+    },
+    read: () => Promise.all([0, 1, 2, 3, 9].map(statusOf)),
+    close: () => store.close(),
+  }
+}
+
+/** A database with deleted rows, and with the position of its periodic comparison. */
+async function comparedDatabase({ sqlite }: Release, dataDir: string, snapshots: Snapshots) {
+  const db = await sqlite.openDatabase({ ...settingsOf(dataDir, snapshots), migrations })
+  return {
+    async write(round: number) {
+      await db.run('INSERT INTO visits (name) VALUES (?)', ['deleted '.repeat(2000)])
+      await db.run('DELETE FROM visits WHERE length(name) > 100')
+      await visits(db).write(round)
+      // The leader compares one range every ten seconds.
+      if (round === 0) await setTimeout(12_000)
+    },
+    read: visits(db).read,
+    close: () => db.close(),
+  }
+}
+
 /** Opens a member of `replayRecords`, which stops unless its replay matches its records. */
 export function openTill(kontiki: Kontiki, place: TillPlace, fee: number) {
   const machine = kontiki.defineMachine({
@@ -624,6 +684,9 @@ export const directoryPrograms = {
   queuedJobs,
   pausedQueues,
   replacedJobs,
+  channelMessages,
+  pendingTasks,
+  comparedDatabase,
   replayRecords,
   ownStorage,
   migratedMachine,

@@ -106,3 +106,26 @@ test.each(recordings.filter(([name]) => name.includes('replacedJobs')))(
     expect(inputs).toEqual(['new', 'new', 'new'])
   },
 )
+
+test.each(recordings.filter(([name]) => name.includes('channelMessages')))(
+  '%s, and a subscriber resumes after each id',
+  async (_, { files, contents }) => {
+    await using store = await kontiki.openStore({ dataDir: await unpack(files), reserveBytes: 0 })
+    const rows = contents as [id: string, message: unknown][]
+    expect(rows).toHaveLength(20)
+    for (const [at, [id, message]] of rows.slice(1).entries()) {
+      const messages = store.channel('rooms/größe').subscribe({ after: rows[at]?.[0] })
+      expect((await messages.next()).value).toMatchObject({ id, message })
+    }
+  },
+)
+
+test.each(recordings.filter(([name]) => name.includes('pendingTasks')))(
+  '%s, and the missed first run begins',
+  async (_, { files }) => {
+    await using store = await kontiki.openStore({ dataDir: await unpack(files), reserveBytes: 0 })
+    const times: Date[] = []
+    void store.every('t3', '0 0 1 7 *', ({ time }) => times.push(time))
+    expect((await waitFor('the run', () => times[0])).toISOString()).toMatch(/-07-01T00:00/)
+  },
+)

@@ -49,8 +49,8 @@ const realNow = Date.now
 const tenYearsMs = 3650 * 24 * 60 * 60 * 1000
 const recordings: Record<string, DirectoryRecording> = {}
 for (const program of Object.keys(directoryPrograms) as DirectoryRecording['program'][]) {
-  // The keys that live for a day have then expired whenever a test opens them.
-  Date.now = /expir/i.test(program) ? () => realNow() - tenYearsMs : realNow
+  // Whenever a test opens them, short-lived keys have then expired, and pending tasks are due.
+  Date.now = /expir|channel|pending/i.test(program) ? () => realNow() - tenYearsMs : realNow
   // A queue keeps jobs for ten years at most, and the recording must last longer.
   if (program === 'queuedJobs') Date.now = () => realNow() + 5 * tenYearsMs
   for (const kind of onlyKinds[program] ?? ['log only', 'snapshot and log']) {
