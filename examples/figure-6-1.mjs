@@ -88,7 +88,6 @@ const request = (clientId, sequenceNum, command) =>
     ...number(1, ++requestId),
     ...number(2, clientId),
     ...number(3, sequenceNum),
-    ...number(4, 1),
     ...text(5, command),
   ])
 const query = (question) =>

@@ -58,7 +58,9 @@ export class ClientDesk {
       counters.clientMessagesUnexpected += 1
       return
     }
-    const key = `${client} ${message.kind} ${message.requestId}`
+    // A request without an id is recognized by its content.
+    const id = message.requestId || encodeClientMessage(message).join()
+    const key = `${client} ${message.kind} ${id}`
     if (this.#underWay.has(key)) {
       counters.clientRequestsRepeated += 1
       return

@@ -218,9 +218,14 @@ type ClientContradiction =
   | 'clientResponseContradiction'
   | 'leaderHintContradiction'
 
+/** The RPCs of Figure 6.1, which has no request ids. */
+const methodsWithOptionalId: readonly ClientMethod[] = ['register', 'command', 'query']
+
 /** Returns the first contradiction in `message`, or null if there is none. */
 export function clientContradictionIn(message: ClientMessage): ClientContradiction | null {
-  if (message.requestId === 0) return 'requestIdZero'
+  if (message.requestId === 0 && !methodsWithOptionalId.includes(methodOf(message))) {
+    return 'requestIdZero'
+  }
   if (message.kind === 'clientRequest') return contradictionInCommand(message)
   const isResponse = 'status' in message
   if (isResponse && 'leaderHint' in message && message.leaderHint?.id === '') {
@@ -291,6 +296,8 @@ export function decodeClientMessage(
     if (value === undefined) return type === 'status' ? 'statusUnknown' : 'consistencyUnknown'
     values[name] = value
   }
+  // Figure 6.1 has no such argument: each command discards the responses to all earlier ones.
+  if (layout.kind === 'clientRequest') values.lowestUnanswered ||= values.sequenceNum
   const message = values as unknown as ClientMessage
   return clientContradictionIn(message) ?? message
 }

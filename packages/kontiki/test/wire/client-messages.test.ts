@@ -132,7 +132,7 @@ describe('sizes', () => {
 })
 
 test('a message that contradicts itself is not sent', () => {
-  expect(() => encodeClientMessage(clientRequest(0, 0, 0, 0, text('x')))).toThrow(AssertionError)
+  expect(() => encodeClientMessage(clientRequest(1, 0, 0, 1, text('x')))).toThrow(AssertionError)
   expect(() => encodeClientMessage(clientRequest(1, 5, 1, 2, text('x')))).toThrow(AssertionError)
   expect(() => encodeClientMessage(clientResponse(1, 'unknown', text('x'), 1))).toThrow(
     AssertionError,

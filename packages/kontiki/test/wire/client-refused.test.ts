@@ -36,14 +36,9 @@ function registered(changes: Fields): Fields {
 
 describe('a message that contradicts itself', () => {
   test.each<[string, string, Fields]>([
-    ['no request id', 'requestIdZero', command({ RequestId: 0 })],
-    ['no request id', 'requestIdZero', answer({ RequestId: 0 })],
-    ['no request id', 'requestIdZero', { RegisterClientRequest: {} }],
-    ['no request id', 'requestIdZero', { ClientQueryRequest: { Query: [1] } }],
     ['no request id', 'requestIdZero', { StatusRequest: {} }],
     ['no request id', 'requestIdZero', { AdminRequest: { Json: '{}' } }],
     ['a session without a number', 'sessionContradiction', command({ SequenceNum: 0 })],
-    ['a session without the lowest', 'sessionContradiction', command({ LowestUnanswered: 0 })],
     ['a lowest above its own number', 'sessionContradiction', command({ LowestUnanswered: 5 })],
     ['numbers without a session', 'sessionContradiction', command({ ClientId: 0 })],
     [
@@ -98,6 +93,10 @@ describe('a message that contradicts itself', () => {
     ['the response they are made from', answer({})],
     ['a failure that names an index', answer({ Status: 6, Response: [] })],
     ['a session', registered({})],
+    ['RegisterClient of Figure 6.1', { RegisterClientRequest: {} }],
+    ['ClientRequest of Figure 6.1', command({ RequestId: 0, LowestUnanswered: 0 })],
+    ['ClientQuery of Figure 6.1', { ClientQueryRequest: { Query: [1] } }],
+    ['a response without a request id', answer({ RequestId: 0 })],
   ])('while %s is accepted', (_, fields) => {
     expect(reasonOf(ours.encode(fields))).toBe('clientMessage')
   })
