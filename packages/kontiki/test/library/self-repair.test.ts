@@ -7,6 +7,7 @@ import { LeaderProbe } from '../../src/member/leader-probe.ts'
 import { PeerTransport } from '../../src/member/peer-transport.ts'
 import { appendEntriesRequest, type Message } from '../../src/raft/index.ts'
 import { termMargin } from '../../src/storage/index.ts'
+import { SegmentedLog } from '../../src/storage/segmented-log.ts'
 import { identityOf, warningsOf } from './identities.ts'
 import type { CounterServer } from './servers.ts'
 import { Cluster } from './simulated.ts'
@@ -81,11 +82,32 @@ test('a stale member asks for no vote while it waits for a leader', async () => 
 })
 
 test('a stale member that restarts during its rebuild still does not vote', async () => {
-  const [cluster, b] = await startStaleDirectory()
-  await killWhenRebuilding(cluster, b)
-  for (const id of ['a', 'c']) cluster.kill(id)
+  const [cluster] = await startStaleDirectory()
+  while (cluster.diskOf('b').files.has('older-copy')) await cluster.sleep(0.5)
+  for (const id of ['a', 'b', 'c']) cluster.kill(id)
   expect(identityOf(await cluster.open('b')).waiting ?? '').toMatch(/is rebuilding/)
 })
+
+test.each([['terms.json'], ['terms.json starts starts.json'], ['older-copy']])(
+  'a stale member that loses %s before its log has the rebuild term does not vote',
+  async (lost) => {
+    const [cluster, b] = await startStaleDirectory()
+    const hungSave = vi.spyOn(SegmentedLog.prototype, 'save').mockImplementation(() => {})
+    onTestFinished(() => hungSave.mockRestore())
+    await cluster.waitFor('the rebuild term', () => b.status().term > termMargin)
+    await cluster.sleep(100)
+    for (const id of ['a', 'b', 'c']) cluster.kill(id)
+    hungSave.mockRestore()
+    for (const name of lost.split(' ')) cluster.diskOf('b').files.delete(name)
+    const again = await cluster.open('b')
+    const c = await cluster.open('c')
+    await cluster.sleep(3000)
+    expect(c.status().leaderId).toBeNull()
+    await cluster.open('a')
+    await cluster.waitFor('the repair', () => !identityOf(again).waiting)
+    expect(await again.query(value)).toBe(11)
+  },
+)
 
 test('a second rebuild skips the terms of the first, of which no leader has heard', async () => {
   const [cluster, a] = await start()
