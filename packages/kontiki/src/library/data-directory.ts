@@ -22,6 +22,7 @@ import {
   incarnationOfLog,
   isDamage,
   MemoryStorage,
+  requireReadableCopy,
   restoreFromCopy,
   StorageError,
 } from '../storage/index.ts'
@@ -109,12 +110,15 @@ function repairMachineRecord(disk: Disk, machine: MachineRecord, mended: string[
   }
   const hasCopy = names.includes(copy)
   // Restore a missing file only if the store joined a migrated cluster: its data cannot show that.
-  const hasJoined = hasCopy && utf8Decode(disk.read(copy))?.startsWith('store, joined') === true
-  if (hasJoined && !names.includes('machine')) restore('missing')
+  if (hasCopy && !names.includes('machine')) {
+    requireReadableCopy(disk, 'machine')
+    if (utf8Decode(disk.read(copy))?.startsWith('store, joined')) restore('missing')
+  }
   try {
     machine.check(disk)
   } catch (error) {
     if (!hasCopy || !isDamage(error) || error.file !== 'machine') throw error
+    requireReadableCopy(disk, 'machine')
     restore('damaged')
     machine.check(disk)
   }
