@@ -60,6 +60,7 @@ const simpleActions = {
   reportCommitted: 'reads the applied index from the files of its state machine',
   restart: 'crashes and restarts',
   rebuildLog: 'loses its log, and restarts in a rebuild term',
+  rejoin: 'restarts with a stale log that lacks its last entry, and resumes in a rebuild term',
   forgetLog: 'loses its log, and restarts in the same term',
   replaceDisk: 'restarts with an empty data directory',
 } as const
@@ -73,6 +74,7 @@ export type Action =
   | { readonly kind: 'forwardQuery'; readonly readId: ReadId; readonly to: ServerId }
   | { readonly kind: 'transfer'; readonly to: ServerId }
   | { readonly kind: 'disconnect'; readonly from: ServerId }
+  | { readonly kind: 'arriving'; readonly peer: ServerId }
   | Write
   | Change
   | Elapse
@@ -97,6 +99,8 @@ function predicateOf(action: Exclude<Action, Elapse>): string {
       return `begins a leadership transfer to ${action.to}`
     case 'disconnect':
       return `loses its connection from ${action.from}`
+    case 'arriving':
+      return `notices a slow transfer on its connection with ${action.peer}`
     case 'write':
       return `accepts the command "${action.command}" from ${action.via ?? 'a client'}`
     case 'change':

@@ -10,6 +10,7 @@ import {
   Raft,
   type Save,
   type ServerId,
+  type Term,
 } from 'kontiki/internal/raft'
 import { asCourseMessage } from '../network/wire-format.ts'
 import type { Action, Change, Elapse, Packet, Write } from './actions.ts'
@@ -131,6 +132,9 @@ export class ModelServer {
       case 'rebuildLog':
         this.#restart({ ...emptyDisk, currentTerm: term + 1, rebuildTerm: term + 1 })
         break
+      case 'rejoin':
+        this.#rejoin(term + 1)
+        break
       case 'forgetLog':
         // The rebuild term keeps the server from voting, which nothing could make safe.
         this.#restart({ ...driver.disk, log: [], snapshot: null, rebuildTerm: term + 1 })
@@ -166,6 +170,15 @@ export class ModelServer {
   #restart(disk: Disk): void {
     if (this.driver.raft.state.lastReadRequestId !== null) this.seed += 1
     this.driver = this.#start(disk, this.driver.now)
+  }
+
+  /** The core starts without the rebuild term, because only its peers can tell that it is stale. */
+  #rejoin(rebuildTerm: Term): void {
+    const { disk } = this.driver
+    const stale = { ...disk, log: disk.log.slice(0, -1) }
+    this.#restart(stale)
+    this.driver.disk = { ...stale, rebuildTerm }
+    this.driver.step({ kind: 'resume', rebuildTerm })
   }
 
   #receive(packet: Packet): void {
@@ -218,6 +231,7 @@ function inputFor(action: Action, disk: Disk): Input {
     case 'change':
       return changeFor(action)
     case 'read':
+    case 'arriving':
       return action
     case 'transfer':
       return { kind: 'transfer', transferId: 0, to: action.to }

@@ -70,6 +70,20 @@ export const leaseScopes: readonly NamedScope[] = [
   },
   {
     ...withLease,
+    name: 'lease-arriving',
+    summary: 'a large entry is still arriving, which counts as contact but renews no lease',
+    options: { ...withLease.options, sizeOfEntry: () => 4096 },
+    preparation: [...withLease.preparation, step('1', write('a'))],
+    events: [
+      [halfTimeoutPasses, halfTimeoutPasses, on('2', 'timeout')],
+      [on('1', { kind: 'arriving', peer: '2' }), on('1', leaseRead)],
+      [on('2', { kind: 'arriving', peer: '1' })],
+    ],
+    loses: between('1', '23'),
+    reaches: ['read', 'election', 'commit'],
+  },
+  {
+    ...withLease,
     name: 'lease-joint',
     summary: 'only the new voters and a learner renew the lease of a joint configuration',
     configuration: members('123', '45'),

@@ -143,6 +143,17 @@ export const replicationScopes: readonly NamedScope[] = [
   },
   {
     ...ledByServer1,
+    name: 'lost-last-entry',
+    summary: 'a server rejoins with a stale log that lacks a committed entry, and an election',
+    termMax: 3,
+    slowDisks: ['2'],
+    preparation: [elect('1', '123'), lingering(step('1', write('a'), '12'))],
+    events: [[on('2', 'rejoin'), on('123', 'timeout')]],
+    loses: refusalsIn(1),
+    reaches: ['election', 'commit'],
+  },
+  {
+    ...ledByServer1,
     name: 'forgotten-entries',
     summary: 'a follower loses an acknowledged entry before the leader has saved it',
     termMax: 1,
