@@ -4,6 +4,7 @@ import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Readable } from 'node:stream'
+import { buffer } from 'node:stream/consumers'
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { provideDriver } from '../../../scripts/sqlite/driver.ts'
 import { waitFor } from '../../../test/harness/waiting.ts'
@@ -70,6 +71,29 @@ test('a snapshot has the state of its beginning, and replaces another state', as
   await target.file.close()
   expect(readdirSync(folder)).toEqual(['2.sqlite'])
 })
+
+test.each(['a sync', 'another snapshot', 'another connection'])(
+  'the checkpoint of %s does not change the file while a snapshot reads it',
+  async (writer) => {
+    const folder = newFolder()
+    const path = join(folder, '1.sqlite')
+    const { db, file } = new Copy({ migrations }, folder)
+    await db.run(insert)
+    const expected = await buffer((await file.snapshot()).chunks)
+    const { chunks } = await file.snapshot()
+    await db.run('UPDATE t SET x = randomblob(900000)')
+    if (writer === 'a sync') await file.sync(0)
+    else if (writer === 'another snapshot') await expect(file.snapshot()).rejects.toThrow('earlier')
+    else {
+      const plain = openDriver(path)
+      plain.exec('PRAGMA wal_checkpoint')
+      plain.close()
+    }
+    expect((await buffer(chunks)).equals(expected)).toBe(true)
+    await file.sync(0)
+    expect(file.describe().fileBytes).toBeGreaterThan(900_000)
+  },
+)
 
 test('a snapshot restarts a query that reads an earlier state', async () => {
   const folder = newFolder()

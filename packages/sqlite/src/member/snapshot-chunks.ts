@@ -22,6 +22,8 @@ export interface PinnedFile {
   readonly health: FileHealth
   /** Throws if the file has been closed or replaced. */
   checkCurrent(): void
+  /** Lets checkpoints change the file again. */
+  unpin(): void
 }
 
 /** Yields the bytes of the file. Throws before their end if the file is damaged. */
