@@ -1,8 +1,12 @@
 /** Which writes with a loop over an index run on the event loop, and which in a helper process. */
+import { readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { provideDriver } from '../../../scripts/sqlite/driver.ts'
+import { Connection } from '../src/engine/connection.ts'
 import { Engine, internalTablesSql } from '../src/engine/engine.ts'
 import { decodeResponse, encode } from '../src/engine/values.ts'
+import { newFolder } from './copy.ts'
 
 beforeAll(async () => void (await provideDriver()), 900_000)
 
@@ -46,6 +50,18 @@ test.each<[string, unknown]>([
 test.each<[string, string, unknown[], string?]>([
   ['many rows', total, [2]],
   ['many rows, whose key is converted', `${remove} customer = ?`, ['2']],
+  [
+    'many rows without a key',
+    `${remove} customer IS ?`,
+    [null],
+    'UPDATE orders SET customer = NULL',
+  ],
+  [
+    'many rows without a second key',
+    `${remove} customer = ? AND day IS ?`,
+    [2, null],
+    'UPDATE orders SET day = NULL',
+  ],
   ['a large row', `${remove} customer = ?`, [3]],
   ['a large value', 'UPDATE orders SET note = ? WHERE customer = ?', ['x'.repeat(3000), 1]],
   ['a value of any size', 'UPDATE orders SET note = randomblob(9) WHERE customer = ?', [1]],
@@ -94,4 +110,20 @@ test.each<[string, string, unknown[], string?]>([
 ])('a write with %s is left to a helper', (_, sql, params, setUp) => {
   expect(apply('server', sql, params, setUp)).toEqual([])
   expect(apply('helper', sql, params, setUp)).toHaveLength(1)
+})
+
+test('a range is measured without reading the overflow pages of its rows', () => {
+  const path = join(newFolder(), 'photos.sqlite')
+  const writer = new Connection(path)
+  writer.driver.exec(`CREATE TABLE photos (album, image, created, title);
+    CREATE INDEX by_album ON photos (album);
+    INSERT INTO photos VALUES (1, zeroblob(100000), 1700000000, 'Raft')`)
+  writer.close()
+  // Break the chain of overflow pages, which follow the pages of the schema, table and index.
+  writeFileSync(path, readFileSync(path).fill(0xff, 3 * 4096))
+  const connection = new Connection(path)
+  onTestFinished(() => connection.close())
+  const count = connection.write('SELECT count(*) FROM photos WHERE album = ?')
+  expect(connection.isQuick(count, [1])).toBe(true)
+  expect(() => connection.driver.exec('SELECT created FROM photos')).toThrow('malformed')
 })
