@@ -1,10 +1,12 @@
 /** Queries that need too much memory, and requests that a client repeats. */
+import { join } from 'node:path'
 import { beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { provideDriver } from '../../../scripts/sqlite/driver.ts'
 import { Database } from '../src/client/database.ts'
 import { decodeQuery } from '../src/engine/commands.ts'
 import { encodeError, malformed } from '../src/engine/values.ts'
 import { defineDatabase } from '../src/index.ts'
+import { HelperPool } from '../src/member/helper-pool.ts'
 import { HelperProcess } from '../src/member/helper-process.ts'
 import { defaultQueryMemoryBytesMax } from '../src/member/query-memory.ts'
 import { Copy, newFolder } from './copy.ts'
@@ -54,6 +56,24 @@ test.each([false, true])('the limit ends a transaction, thread: %s', async (thre
   await expect(transaction).rejects.toMatchObject(stopped)
   await db.run('INSERT INTO sizes VALUES (2)')
   expect(await db.all('SELECT size FROM sizes')).toEqual([{ size: 2 }])
+})
+
+test('a large sort stays within the limit when its trial runs in a copy', async () => {
+  const { db } = new Copy({ migrations, queryMemoryBytesMax: 48 << 20, trialTimeoutMs: 60_000 })
+  await db.ready()
+  const { lend } = HelperPool.prototype
+  const lending = vi.spyOn(HelperPool.prototype, 'lend')
+  onTestFinished(() => lending.mockRestore())
+  lending.mockImplementationOnce(function (this: HelperPool) {
+    const helper = lend.call(this)
+    void helper.run(['moveToCopy', join(newFolder(), 'copy.sqlite')])
+    return helper
+  })
+  const tx = await db.begin()
+  const sql = 'SELECT count(*) AS n FROM t a, t b WHERE b.rowid <= 400 GROUP BY a.body || b.body'
+  expect(await tx.all(sql)).toEqual([{ n: 400_000 }])
+  expect(lending).toHaveBeenCalledOnce()
+  await tx.rollback()
 })
 
 test('a result of many small values needs little memory, and keeps its order', async () => {

@@ -28,6 +28,10 @@ export class TrialJobs {
     })
     this.#copy = copy
     copy.connection.driver.exec('PRAGMA synchronous = OFF')
+    // A query must need no more memory in the copy than in the original.
+    for (const pragma of ['PRAGMA temp_store', 'PRAGMA cache_size']) {
+      copy.connection.driver.exec(`${pragma} = ${driver.prepare(pragma).get()?.[0]}`)
+    }
     this.#trial = new Trial(copy)
   }
 
