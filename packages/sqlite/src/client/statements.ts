@@ -20,6 +20,7 @@ import {
   unpacked,
 } from '../engine/values.ts'
 import { withCallerStack } from './caller-stack.ts'
+import { restoreColumnNames } from './column-names.ts'
 import { withBareNames } from './parameter-names.ts'
 import type { StatementReporter } from './telemetry.ts'
 
@@ -62,7 +63,8 @@ export abstract class Statements {
     settings?: QuerySettings,
   ): Promise<RunResult<Shape>> {
     try {
-      return this.present(await this.#statement(sql, params, settings, false), resultOf<Shape>)
+      const table = await this.#statement(sql, params, settings, false)
+      return this.present(restoreColumnNames(sql, table), resultOf<Shape>)
     } catch (error) {
       throw withCallerStack(error)
     }
@@ -71,7 +73,8 @@ export abstract class Statements {
   /** Returns all rows of a statement. */
   async all<Shape = Row>(sql: string, params?: Params, settings?: QuerySettings): Promise<Shape[]> {
     try {
-      return resultOf<Shape>(await this.#statement(sql, params, settings, false)).rows
+      const table = await this.#statement(sql, params, settings, false)
+      return resultOf<Shape>(restoreColumnNames(sql, table)).rows
     } catch (error) {
       throw withCallerStack(error)
     }
@@ -85,7 +88,10 @@ export abstract class Statements {
   ): Promise<Shape | undefined> {
     try {
       const table = this.#statement(sql, params, settings, true)
-      const [columns, [row]] = table instanceof Promise ? await table : table
+      const [columns, [row]] = restoreColumnNames(
+        sql,
+        table instanceof Promise ? await table : table,
+      )
       return row && (objectOf(columns, row) as Shape)
     } catch (error) {
       throw withCallerStack(error)
@@ -95,7 +101,8 @@ export abstract class Statements {
   /** Like `run`, with each row as an array. So columns can have equal names. */
   async table(sql: string, params?: Params, settings?: QuerySettings): Promise<Table> {
     try {
-      return this.present(await this.#statement(sql, params, settings, false), unpacked)
+      const table = await this.#statement(sql, params, settings, false)
+      return this.present(restoreColumnNames(sql, table), unpacked)
     } catch (error) {
       throw withCallerStack(error)
     }
@@ -166,9 +173,9 @@ export abstract class Statements {
     })
     const execute = () => this.executeBatch(steps, knownOptions('batch', given, operationOptions))
     try {
-      if (this.#reporter === undefined) return await execute()
       const texts = steps.map(([sql]) => sql)
-      return await this.#reporter.statements(texts, execute)
+      const tables = await (this.#reporter?.statements(texts, execute) ?? execute())
+      return tables.map((table, i) => restoreColumnNames(texts[i] ?? '', table))
     } catch (error) {
       throw withCallerStack(error)
     }

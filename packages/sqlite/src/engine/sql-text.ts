@@ -300,7 +300,7 @@ function readsPragma(tokens: readonly Token[]): boolean {
   throw refusal(`PRAGMA ${name}`, reason)
 }
 
-function withPlainParameters(sql: string, tokens: Token[]): Pick<Parsed, 'sql' | 'slots'> {
+export function withPlainParameters(sql: string, tokens: Token[]): Pick<Parsed, 'sql' | 'slots'> {
   const slots: (number | string)[] = []
   let [plain, from, count] = ['', 0, 0]
   for (const { text, start, end } of tokens) {
