@@ -298,3 +298,17 @@ test.each([
   await db.run(insert)
   expect((await db.run('DELETE FROM t')).changes).toBe(1)
 })
+
+test('a new migration is refused if a comment hides its lines, which end with CR', async () => {
+  const hidden = '-- Seats\rCREATE TABLE seats (x);\r'
+  const { db, log } = new Copy({ migrations: [hidden] })
+  await expect(db.ready()).rejects.toThrow(/migration 1: .* CR alone/)
+  expect(log).toEqual([])
+
+  const corrected = new Copy({ migrations: [hidden, 'CREATE TABLE seats\r(x); -- One\r-- Two'] })
+  expect(await corrected.rows('SELECT * FROM seats')).toEqual([])
+
+  const existing = new Copy({ migrations: [hidden] })
+  await existing.propose(['migrate', 1, hidden])
+  await existing.db.ready()
+})

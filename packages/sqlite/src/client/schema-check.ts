@@ -8,7 +8,7 @@ import { printable } from 'kontiki/internal/base/printable.js'
 import { type Deadline, warnOnce } from 'kontiki/internal/library'
 import { openDriver } from '../engine/driver.ts'
 import { refusal, SqlError } from '../engine/errors.ts'
-import { statementsOf } from '../engine/sql-text.ts'
+import { statementsOf, tokensOf } from '../engine/sql-text.ts'
 import { decodeResponse, encode, type PackedTable } from '../engine/values.ts'
 import { allRows, type Run } from './all-rows.ts'
 import { type Schema, schemaAfter } from './definitions.ts'
@@ -59,6 +59,7 @@ export async function checkMigrations(
   done: number,
   read: () => Promise<Schema>,
 ): Promise<void> {
+  checkLineEnds(migrations, done)
   if (!migrations.slice(done).some((script) => needsCheckPattern.test(script))) return
   const steps = migrations.slice(done).flatMap((script, i) => {
     return statementsOf(script).map((sql, position) => ({ sql, position, number: done + i + 1 }))
@@ -71,6 +72,20 @@ export async function checkMigrations(
     const { code, message, statement } = error as SqlError
     const step = steps[statement ?? statements.findLastIndex(needsSchemaCheck)] ?? steps.at(-1)
     throw new SqlError(code, `migration ${step?.number}: ${message}`, step?.position)
+  }
+}
+
+/** Finds SQL that a comment hides, because SQLite ends a `--` comment only at a line feed. */
+function checkLineEnds(migrations: readonly string[], done: number): void {
+  for (const [i, script] of migrations.entries()) {
+    if (i < done || !/\r[^\r\n]/.test(script)) continue
+    if (tokensOf(script.replaceAll('\r', '\n')).length === tokensOf(script).length) continue
+    const problem =
+      `migration ${i + 1}: a -- comment hides the SQL after it, because its line ends with CR alone; ` +
+      'use LF, or add a migration with that SQL if a database has already run this one'
+    // A later migration may make up for this one, whose text can then no longer change.
+    if (i < migrations.length - 1) warnOnce('KONTIKI_HIDDEN_SQL', problem)
+    else throw new SqlError('BAD_INPUT', problem)
   }
 }
 
