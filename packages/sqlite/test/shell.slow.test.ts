@@ -200,3 +200,48 @@ test('a large dump with a full-text index fills the tables of the migrations', a
   expect(await rows("SELECT x FROM f('hi')")).toEqual([['hi'], ['hi there']])
   expect(await rows('SELECT count(*) FROM posts')).toEqual([[20_001]])
 })
+
+const d1Export = (body: string): string => `PRAGMA defer_foreign_keys=TRUE;\n${body}\n`
+const countries = `CREATE TABLE "Länder" (id INTEGER PRIMARY KEY AUTOINCREMENT);
+INSERT INTO "Länder" VALUES(1);`
+const counters = `DELETE FROM sqlite_sequence; INSERT INTO sqlite_sequence VALUES('Länder',5);`
+
+test.each([
+  ['sqlite3 3.40', dump(countries + counters)],
+  [
+    'sqlite3 3.53',
+    dump(`${countries} PRAGMA writable_schema=ON;
+      CREATE TABLE IF NOT EXISTS sqlite_sequence(name,seq); ${counters} PRAGMA writable_schema=OFF;`),
+  ],
+  ['Python', plainDump(countries + counters)],
+  ['D1', d1Export(countries + counters)],
+])('a dump of %s adds its AUTOINCREMENT counter, and keeps the others', async (_, script) => {
+  const { shell, rows } = await start([
+    'CREATE TABLE users (id INTEGER PRIMARY KEY AUTOINCREMENT); INSERT INTO users VALUES (9)',
+  ])
+  expect(await shell(script)).toMatchObject({ status: 0, stderr: '' })
+  expect((await rows('SELECT * FROM sqlite_sequence')).flat()).toEqual(['users', 9, 'Länder', 5])
+})
+
+test.each([1, 15_000])(
+  'an export of D1 with %i rows loads completely or not at all',
+  async (count) => {
+    const { shell, rows } = await start()
+    const writer = 'INSERT INTO "writers" ("id") VALUES(7);'
+    const inserts = 'INSERT INTO "books" ("writer") VALUES(7);\n'.repeat(count)
+    const script = d1Export(`${books};\n${inserts}${writers};\n${writer}`)
+    expect(await shell(script + writer)).toMatchObject(failure(/UNIQUE/))
+    expect(await rows('PRAGMA table_info(books)')).toEqual([])
+    const ended = await shell(`${script}SELECT count(*) AS n FROM books, writers`, '--json')
+    expect(ended).toMatchObject({ status: 0, stdout: `{"n":${count}}\n` })
+  },
+)
+
+test('beside other tables, a large export of D1 runs as written, and an error has advice', async () => {
+  const { shell, rows } = await start(['CREATE TABLE other AS SELECT 1'])
+  const inserts = `INSERT INTO texts VALUES('${'x'.repeat(200_000)}');\n`.repeat(4)
+  const script = d1Export(`CREATE TABLE texts (x);\n${inserts}`)
+  expect(await shell(script)).toMatchObject({ status: 0, stderr: '' })
+  expect(await shell(script)).toMatchObject(failure(/line 2: .*a database without tables/))
+  expect(await rows('SELECT count(*) FROM texts, other')).toEqual([[4]])
+})

@@ -10,6 +10,8 @@ export interface ScriptStatement {
   readonly line: number
   /** Whether the input has ended before the semicolon. */
   readonly isUnterminated?: boolean
+  /** Whether the statement is not in the input, but frames an export of Cloudflare D1. */
+  readonly isFrame?: boolean
 }
 
 interface DumpFormat {

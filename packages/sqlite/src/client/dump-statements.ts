@@ -7,6 +7,7 @@ const statisticsPattern = /^(ANALYZE "?sqlite_\w+"?$|INSERT INTO "?sqlite_stat\d
 const otherDumpStatements = [
   /^CREATE (UNIQUE INDEX|INDEX|VIEW|TRIGGER|VIRTUAL TABLE)\s/,
   /^INSERT INTO (?:(?:"[^"]*")+|[^\s"(]+)(?:\([^)]*\))? ?VALUES\(/,
+  /^INSERT INTO (?:"[^"]*")+ \((?:"[^"]*",?)+\) VALUES\(/,
   /^(DELETE FROM "?sqlite_sequence"?|PRAGMA writable_schema=(ON|OFF))$/,
 ]
 
@@ -23,10 +24,30 @@ const namingPatterns: Record<NamingKind, RegExp> = {
 
 /** Returns the object of a statement of this kind, in lower case; null for another statement. */
 export function objectOf(kind: NamingKind, sql: string): string | null {
-  const written = namingPatterns[kind].exec(sql)?.[1]?.toLowerCase()
+  return exactObjectOf(kind, sql)?.toLowerCase() ?? null
+}
+
+function exactObjectOf(kind: NamingKind, sql: string): string | null {
+  const written = namingPatterns[kind].exec(sql)?.[1]
   if (written === undefined) return null
   const quote = /^["'`[]/.exec(written)?.[0]
   return quote === undefined ? written : written.slice(1, -1).replaceAll(quote + quote, quote)
+}
+
+/** Limits a dump's reset of all AUTOINCREMENT counters to the tables that the dump creates. */
+export function sparingOtherCounters(
+  sql: string,
+  dump: readonly { readonly sql: string }[],
+): string {
+  if (!/^DELETE FROM "?sqlite_sequence"?$/.test(sql)) return sql
+  const tables = dump.flatMap((statement) => exactObjectOf('create', statement.sql) ?? [])
+  const names = tables.map((table) => `'${table.replaceAll("'", "''")}'`)
+  return names.length === 0 ? sql : `${sql} WHERE name IN (${names.join()})`
+}
+
+/** Whether a statement serves to create `sqlite_sequence`, which AUTOINCREMENT creates anyway. */
+export function isCounterSetUp(sql: string): boolean {
+  return sql.startsWith('PRAGMA writable_schema=') || objectOf('create', sql) === 'sqlite_sequence'
 }
 
 export function isStatistics(sql: string): boolean {
