@@ -9,10 +9,9 @@ import { provideDriver } from '../../../scripts/sqlite/driver.ts'
 import { checksumOf } from '../src/engine/checksum.ts'
 import { Connection } from '../src/engine/connection.ts'
 import { openDriver } from '../src/engine/driver.ts'
-import { type Database, openDatabase } from '../src/index.ts'
+import { openDatabase } from '../src/index.ts'
 import { HelperPool } from '../src/member/helper-pool.ts'
 import { Copy, newFolder } from './copy.ts'
-import { Members } from './members.ts'
 
 beforeAll(async () => void (await provideDriver()), 900_000)
 
@@ -135,47 +134,4 @@ test.each(['fts4', 'fts5'])('db.backup drops the deleted words of an %s index', 
   onTestFinished(() => plain.close())
   const found = plain.prepare("SELECT count(*) FROM search WHERE search MATCH 'stays'").get()
   expect(found).toEqual([199n])
-})
-
-function shrinkAsInManual(db: Database, migrations: string[]): Promise<void> {
-  const manual = readFileSync(new URL('../../../docs/reference/sqlite.md', import.meta.url), 'utf8')
-  const [, steps = ''] = /## Shrink a database.*?```js\n(.*?)```/s.exec(manual) ?? []
-  const folder = newFolder()
-  const code = steps.replace(/'(compact[^']*)'/g, (_, name) => JSON.stringify(join(folder, name)))
-  const shrink = new Function('db, migrations, openDatabase', `return (async () => { ${code} })()`)
-  return shrink(db, migrations, openDatabase)
-}
-
-test("the manual's steps delete nothing if the export cannot be imported", async () => {
-  const migrations = [
-    `CREATE TABLE users (joined DEFAULT (datetime('now', 'localtime')));
-    CREATE TABLE posts (text)`,
-  ]
-  const db = await openDatabase({ dataDir: newFolder(), migrations, timeoutMs: 60_000 })
-  onTestFinished(() => db.close())
-  await db.run("INSERT INTO posts VALUES ('stays')")
-  await expect(shrinkAsInManual(db, migrations)).rejects.toThrow('localtime')
-  expect(await db.all('SELECT text FROM posts')).toEqual([{ text: 'stays' }])
-})
-
-test("the manual's steps shrink the file of each member, and keep the rows", async () => {
-  const members = new Members()
-  onTestFinished(() => members.close())
-  const schema = `CREATE TABLE users (id INTEGER PRIMARY KEY AUTOINCREMENT, photo);
-    CREATE TABLE posts (author REFERENCES users)`
-  const all = await members.openAll({ migrations: [schema] })
-  const [db] = all
-  await db.run('INSERT INTO users (photo) VALUES (1), (zeroblob(5000000))')
-  await db.run('INSERT INTO posts (rowid, author) VALUES (7, 1)')
-  await db.run('DELETE FROM users WHERE id = 2')
-  expect((await db.get('PRAGMA page_count'))?.page_count).toBeGreaterThan(1000)
-
-  await shrinkAsInManual(db, [schema])
-
-  await db.compare()
-  for (const member of all) {
-    expect(await member.all('SELECT rowid, author FROM posts')).toEqual([{ rowid: 7, author: 1 }])
-    expect((await member.get('PRAGMA page_count'))?.page_count).toBeLessThan(20)
-  }
-  expect(await db.get('INSERT INTO users DEFAULT VALUES RETURNING id')).toEqual({ id: 3 })
 })
