@@ -95,6 +95,23 @@ test.each(['a sync', 'another snapshot', 'another connection'])(
   },
 )
 
+test('a snapshot with damaged pages replaces nothing', async () => {
+  const source = new Copy({ migrations })
+  await source.db.run(insert)
+  const bytes = await buffer((await source.file.snapshot()).chunks)
+  const folder = newFolder()
+  const target = new Copy({ migrations }, folder)
+  await target.db.run('INSERT INTO t VALUES (1)')
+  for (const torn of [Buffer.from(bytes).fill(0, 200_000, 210_000), bytes.subarray(0, -4096)]) {
+    await expect(target.file.restore(Readable.from([torn]))).rejects.toMatchObject({
+      code: 'CORRUPT',
+    })
+  }
+  expect(await target.rows('SELECT x FROM t')).toEqual([[1]])
+  await target.file.close()
+  expect(readdirSync(folder)).toEqual(['1.sqlite'])
+})
+
 test('a snapshot restarts a query that reads an earlier state', async () => {
   const folder = newFolder()
   const { db, file } = new Copy({ migrations: [...migrations, 'CREATE TABLE other (x)'] }, folder)

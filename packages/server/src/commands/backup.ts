@@ -47,6 +47,7 @@ import {
 import { complain, systemReason } from '../cli/errors.ts'
 import { interruption } from '../cli/signals.ts'
 import { bcryptCosts, EtcdSnapshot, isBcrypt, isBolt, nameOf } from '../etcd/index.ts'
+import { checkDatabases } from './backup-databases.ts'
 import { bumpRevisionOption } from './bump-revision.ts'
 import {
   createDirectory,
@@ -148,6 +149,7 @@ interface RestoreFlags {
   readonly id?: string
   readonly dataDir: string
   readonly bumpRevision?: number
+  readonly allowInconsistent?: true
 }
 
 export function restoreCommand(): Command {
@@ -161,6 +163,7 @@ export function restoreCommand(): Command {
     .option('--id <name>', 'name of the server, if its settings have one', serverName)
     .addOption(new Option('--data-dir <dir>', 'the directory to create').makeOptionMandatory())
     .addOption(bumpRevisionOption())
+    .option('--allow-inconsistent', 'accept a database whose rows or indexes may be wrong')
     .action((file: string, given: RestoreFlags) => restore(file, given))
 }
 
@@ -179,7 +182,8 @@ async function restore(name: string, given: RestoreFlags): Promise<void> {
     )
     const dataBytes = 2 * file.size
     const directory = { flag: '--data-dir', path: dataDir, serverId: id, incarnation, dataBytes }
-    await createDirectory(directory, (log) => {
+    await createDirectory(directory, async (log) => {
+      if (!isBolt(file)) await checkDatabases(file, found.content(), given)
       writeFormerMembers(dataDir, found.voters)
       if (found.isStore) markStore(dataDir)
       return write(log)

@@ -3,18 +3,12 @@ import { existsSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { crc32 } from 'node:zlib'
 import { checkStoppedFile, type DatabaseCheck } from '@kontiki/sqlite/internal'
-import { utf8Decode } from 'kontiki/internal/base/bytes.js'
 import { machinesFolder } from 'kontiki/internal/library'
 import type { ReadableDisk } from 'kontiki/internal/ports'
 import type { Entry, LogIndex, Snapshot } from 'kontiki/internal/raft'
-import {
-  comparedSeedBytes,
-  diskFeature,
-  jsonCodec,
-  SectionReader,
-  SnapshotError,
-} from 'kontiki/internal/state-machine'
+import { comparedSeedBytes } from 'kontiki/internal/state-machine'
 import { type Inspection, snapshotContent } from 'kontiki/internal/storage'
+import { diskSections, type FileMark } from './disk-sections.ts'
 
 export interface StoredFiles {
   readonly path: string
@@ -24,15 +18,6 @@ export interface StoredFiles {
   readonly needed: ReadonlyMap<string, FileMark>
   /** The directory's log. Absent if it is damaged or being rebuilt, and so may lack entries. */
   readonly intactLog?: Log | undefined
-}
-
-/** What a snapshot records about the files of a state machine. */
-interface FileMark {
-  /** The last command that the files must contain. */
-  readonly index: LogIndex
-  readonly hasFiles: boolean
-  /** The first bytes of the random seed in the command at `index`, which identify that command. */
-  readonly seed?: readonly number[]
 }
 
 interface Log {
@@ -67,36 +52,14 @@ function checkMachines(path: string): StoredFiles['machines'] {
   )
 }
 
-/** Returns the files that a snapshot needs. Each section starts with name, features and mark. */
+/** Returns the files that a snapshot needs, but does not contain. */
 function neededFiles(disk: ReadableDisk, snapshot: Snapshot | null): StoredFiles['needed'] {
   const needed = new Map<string, FileMark>()
-  const reader = new SectionReader(snapshot === null ? [] : snapshotContent(disk, snapshot, crc32))
-  try {
-    for (let section = 0; !reader.isAtEnd; section++) {
-      const head: Uint8Array[] = []
-      for (const chunk of reader.section()) if (head.length < 3) head.push(chunk.slice())
-      const name = section > 1 ? utf8Decode(head.shift() ?? new Uint8Array()) : 'main'
-      const mark = decodeFileMark(head)
-      if (name !== null && mark !== null && !mark.hasFiles && mark.index > 0) needed.set(name, mark)
-    }
-  } catch (error) {
-    // Ignore a snapshot without sections, as written by a program that uses the Raft core directly.
-    if (!(error instanceof SnapshotError)) throw error
+  const content = snapshot === null ? [] : snapshotContent(disk, snapshot, crc32)
+  for (const { name, mark } of diskSections(content)) {
+    if (!mark.hasFiles && mark.index > 0) needed.set(name, mark)
   }
   return needed
-}
-
-/** Decodes the file mark of a snapshot section; null unless the state machine is on disk. */
-function decodeFileMark(head: readonly Uint8Array[]): FileMark | null {
-  try {
-    const [features, mark] = head.slice(0, 2).map((chunk) => jsonCodec().decode(chunk)) as [
-      { names: string[] },
-      FileMark | undefined,
-    ]
-    return features.names.includes(diskFeature) ? (mark ?? null) : null
-  } catch {
-    return null
-  }
 }
 
 /** The severity of each kind of problem. One problem outweighs many of the next lower kind. */
