@@ -1,4 +1,4 @@
-/** The first run of a cron task, if no instance is running at its time. */
+/** The first run of a new or changed cron schedule, if no instance is running at its time. */
 import { expect, test, vi } from 'vitest'
 import { ProcessRuntime } from '../src/simulated-program.ts'
 import { open } from './queues.ts'
@@ -6,7 +6,7 @@ import { open } from './queues.ts'
 const hourMs = 3_600_000
 const nightly = '0 2 * * *'
 
-function openService() {
+function openService({ attempts = 1, failingHour = -1 } = {}) {
   const { cluster, eve } = open()
   const clock = vi.spyOn(ProcessRuntime.prototype, 'wallClock')
   /** Runs two instances briefly at this hour. Resolves with the hours of their runs. */
@@ -14,11 +14,13 @@ function openService() {
     const aheadMs = hour * hourMs - cluster.nowMs
     clock.mockImplementation(() => Math.floor(cluster.nowMs + aheadMs))
     const seen: unknown[] = []
-    const settings = { timeZone, onError: (error: unknown) => seen.push(error) }
+    const settings = { timeZone, attempts, onError: (error: unknown) => seen.push(error) }
     const stores = ['a', 'b'].map((name) => cluster.connect(name + Math.floor(hour)))
-    for (const store of stores) {
-      void store.every('task', schedule, ({ time }) => seen.push(+time / hourMs), settings)
+    const task = ({ time }: { time: Date }): void => {
+      if (hour === failingHour) throw new Error('failed')
+      seen.push(+time / hourMs)
     }
+    for (const store of stores) void store.every('task', schedule, task, settings)
     await cluster.run(3000)
     await Promise.all(stores.map((store) => store.close()))
     return seen
@@ -57,4 +59,57 @@ test.each([
   await operator.put('every/task:status', status)
   expect(await runAt(hour)).toEqual(runs)
   expect(await runAt(56)).toEqual([50])
+})
+
+/** Opens a service whose nightly task has had its run of hour 2. */
+async function openAfterFirstRun(settings?: Parameters<typeof openService>[0]) {
+  const service = openService(settings)
+  await service.runAt(1)
+  expect(await service.runAt(2)).toHaveLength(1)
+  return service
+}
+
+test.each([
+  ['0 3 * * *', 'UTC', 27],
+  ['0 20 * * *', 'UTC', 44],
+  [nightly, 'Etc/GMT+1', 27],
+])('a task that has run and moves to %s in %s waits a day', async (schedule, timeZone, next) => {
+  const { runAt } = await openAfterFirstRun()
+  expect(await runAt(21, schedule, timeZone)).toEqual([])
+  // This restart is after the next time of the old schedule.
+  expect(await runAt(26.5, schedule, timeZone)).toEqual([])
+  expect(await runAt(next + 1, schedule, timeZone)).toEqual([next])
+})
+
+test('a task that moves twice and then back has no extra run', async () => {
+  const { runAt } = await openAfterFirstRun()
+  expect(await runAt(8, '0 3 * * *')).toEqual([])
+  expect(await runAt(9, '0 4 * * *')).toEqual([])
+  expect(await runAt(10)).toEqual([])
+  expect(await runAt(27)).toEqual([26])
+})
+
+test.each([
+  ['the old schedule has missed a run', 32, '0 3 * * *', 27],
+  ['it has missed a run, and the new time is still ahead', 27, '0 9 * * *', 9],
+  ["today's run moves to an earlier time that has passed", 25.5, '0 1 * * *', 25],
+  ['the new schedule is an interval', 8.5, '4h', 8],
+])('a moved task runs at once if %s', async (_, hour, schedule, slot) => {
+  const { runAt } = await openAfterFirstRun()
+  expect(await runAt(hour, schedule)).toEqual([slot])
+  expect(await runAt(hour + 1, schedule)).toEqual([])
+})
+
+test.each([
+  [2, [3]],
+  [-1, []],
+])('a moved task with attempts runs again only after a failure (%i)', async (failingHour, runs) => {
+  const { runAt } = await openAfterFirstRun({ attempts: 3, failingHour })
+  expect(await runAt(8, '0 3 * * *')).toEqual(runs)
+})
+
+test('an invalid stored schedule does not stop the task', async () => {
+  const { runAt, operator } = await openAfterFirstRun()
+  await operator.update('every/task:status', (status) => ({ ...Object(status), schedule: '* x' }))
+  expect(await runAt(27)).toEqual([26])
 })

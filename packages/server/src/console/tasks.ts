@@ -6,6 +6,7 @@ import {
   bytesOf,
   decodeHolder,
   decodeTaskStatus,
+  earliestSlotAfter,
   lostRun,
   type RunningStore,
   scheduleOf,
@@ -76,12 +77,14 @@ export class TaskSearch {
   }
 
   /** Returns the next run time; null if another program has written an invalid schedule. */
-  *#nextTime({ schedule, timeZone }: TaskStatus, afterMs: number): Steps<number | null> {
-    const key = JSON.stringify([schedule, timeZone, afterMs])
+  *#nextTime(status: TaskStatus, afterMs: number): Steps<number | null> {
+    const { schedule, timeZone, previous } = status
+    const key = JSON.stringify([schedule, timeZone, previous, afterMs])
     let time = this.#nextTimes.get(key)
     if (time !== undefined) return time
     try {
-      time = scheduleOf(schedule, timeZone ?? undefined).after(afterMs)
+      const nextMs = scheduleOf(schedule, timeZone ?? undefined).after(afterMs)
+      time = Math.max(nextMs, earliestSlotAfter(afterMs, status))
     } catch {
       time = null
     }

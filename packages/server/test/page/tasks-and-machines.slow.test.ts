@@ -54,6 +54,19 @@ test('a task is listed before its first run, and runs on request', async () => {
   expect(audited).toMatchObject([{ action: 'run', task: name, outcome: 'ok' }])
 })
 
+test('a task that has moved to a later time that has passed is not overdue', async () => {
+  const { store, task } = await open()
+  const year = new Date().getUTCFullYear()
+  const old = { schedule: '0 0 1 1 *', timeZone: 'UTC', firstAt: Date.UTC(year, 0, 1) }
+  await store.put('every/moved', new Date(old.firstAt).toISOString())
+  await store.put('every/moved:status', { ...old, running: null, last: null, failures: 0 })
+  void store.every('moved', '1 0 0 1 1 *', () => {})
+  expect(await task('moved', ({ schedule }) => schedule !== old.schedule)).toMatchObject({
+    nextAt: Date.UTC(year + 1, 0, 1, 0, 0, 1),
+    isOverdue: false,
+  })
+})
+
 test('tasks of earlier releases, removed tasks and foreign keys are told apart', async () => {
   const { store, call, task } = await open()
   const slotAt = Date.parse('2020-01-01T00:00:00.000Z')

@@ -67,13 +67,23 @@ export class TaskAttempts {
   /** Returns the retry of the attempt that wrote `record`; null if no retry is due. */
   async after(record: KeyValue): Promise<Attempt | null> {
     if (this.#attemptsMax === 1) return null
+    const { entry, made } = await this.#readCounter(record)
+    if (!(made < this.#attemptsMax)) this.forget()
+    else if (this.#backoff?.revision !== record.modRevision) this.failed(made, record.modRevision)
+    return this.leftMs > 0 ? null : this.#createAttempt(made + 1, entry)
+  }
+
+  /** Whether the attempt that wrote `record` has not succeeded, and attempts are left. */
+  async needsRetry(record: KeyValue): Promise<boolean> {
+    return this.#attemptsMax > 1 && (await this.#readCounter(record)).made < this.#attemptsMax
+  }
+
+  async #readCounter(record: KeyValue): Promise<{ entry: KeyValue | undefined; made: number }> {
     const { entry } = await readKey(this.#connection, this.#key)
     // Ignore a stale counter: a client without `attempts` claims slots without updating it.
     const made =
       entry?.modRevision === record.modRevision ? Number(textOf(entry.value)) : Number.NaN
-    if (!(made < this.#attemptsMax)) this.forget()
-    else if (this.#backoff?.revision !== record.modRevision) this.failed(made, record.modRevision)
-    return this.leftMs > 0 ? null : this.#createAttempt(made + 1, entry)
+    return { entry, made }
   }
 
   /** Starts the backoff after a failed attempt that was claimed at this revision. */
