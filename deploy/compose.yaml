@@ -1,6 +1,8 @@
 # Servers that find each other on one machine. See docs/guide/deploying.md.
 # Create the secret once, and keep it: export KONTIKI_SECRET=$(openssl rand -hex 32)
 # Then run: docker compose -f deploy/compose.yaml up --wait
+# The volumes are anonymous, so the servers start empty after `docker compose down`. For data that
+# you must keep, give each server its own service and named volume, as that guide does.
 services:
   kontiki:
     build: { context: .., dockerfile: deploy/Dockerfile }

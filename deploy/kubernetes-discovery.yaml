@@ -30,7 +30,7 @@ metadata:
 spec:
   accessModes: [ReadWriteOnce]
   resources:
-    # Room for eight backups: the seven that are kept, and the next one.
+    # Room for the latest seven backups, the next one, and older ones that the job keeps.
     requests: { storage: 32Gi }
 ---
 # The nightly backup. See docs/operations/backup.md.
@@ -60,14 +60,27 @@ spec:
             - name: backup
               # The same image as in the StatefulSet.
               image: registry.example.com/kontiki:1
-              # Old backups are deleted only after the new one is complete.
+              # Old backups are deleted only after a trial restore of the new one.
               command:
                 - sh
                 - -ec
                 - |
                   rm -f /backups/*.part
-                  kontiki backup "/backups/$(date -u +%Y-%m-%dT%H%M%SZ).backup"
-                  ls -r /backups/*Z.backup | tail -n +8 | xargs rm -f
+                  new=/backups/$(date -u +%Y-%m-%dT%H%M%SZ)
+                  kontiki backup "$new.part"
+                  TMPDIR=/tmp kontiki restore "$new.part" --data-dir /tmp/check >/dev/null
+                  mv "$new.part" "$new.backup"
+                  sync /backups
+                  cluster() { head -n 1 "$1" | grep -o '"clusterId":"[^"]*"'; }
+                  set -- /backups/*Z.backup
+                  while [ $# -gt 7 ]; do
+                    if [ "$(cluster "$1")" = "$(cluster "$2")" ] &&
+                      [ $(wc -c <"$1") -le $((2 * $(wc -c <"$2"))) ]
+                    then rm "$1"
+                    else echo "keeping $1: the next backup is much smaller, or of another cluster"
+                    fi
+                    shift
+                  done
               env:
                 - name: KONTIKI_DISCOVER
                   value: dns://kontiki:5001
@@ -81,8 +94,10 @@ spec:
                 capabilities: { drop: [ALL] }
               volumeMounts:
                 - { name: backups, mountPath: /backups }
+                - { name: tmp, mountPath: /tmp }
           volumes:
             - { name: backups, persistentVolumeClaim: { claimName: kontiki-backups } }
+            - { name: tmp, emptyDir: {} }
 ---
 apiVersion: apps/v1
 kind: StatefulSet

@@ -146,8 +146,8 @@ async function moveVotesToHighestPods(namespace: Namespace): Promise<void> {
 async function assertRestoreRefusesMistakes(namespace: Namespace): Promise<void> {
   await namespace.run('head -c -1 store.backup >short.backup')
   const damaged = manual('restore').replace('store.backup', 'short.backup')
-  await assert.rejects(namespace.run(damaged, 'app\n'), /cannot be restored; app is unchanged/)
-  await assert.rejects(namespace.run(manual('restore'), 'no\n'), /not confirmed; app is unchanged/)
+  await assert.rejects(namespace.run(damaged, 'app\n'), /cannot be restored.*not changed app/s)
+  await assert.rejects(namespace.run(manual('restore'), 'no\n'), /not confirmed.*not changed app/s)
 }
 
 export async function restoreNightlyBackup(namespace: Namespace): Promise<string> {

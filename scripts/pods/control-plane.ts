@@ -13,7 +13,7 @@ const token = randomUUID()
 
 const controllers = [
   ...['statefulset', 'job', 'cronjob', 'disruption', 'garbagecollector'],
-  ...['endpoint', 'endpointslice', 'persistentvolume-binder', 'pvc-protection'],
+  ...['endpoint', 'endpointslice', 'persistentvolume-binder', 'pvc-protection', 'ephemeral-volume'],
 ]
 
 /** Writes the configuration of kubectl for one namespace, and returns its path. */

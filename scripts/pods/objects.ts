@@ -44,6 +44,7 @@ export interface ContainerSpec {
 export interface Volume {
   readonly name: string
   readonly persistentVolumeClaim?: { readonly claimName: string }
+  readonly ephemeral?: object
   readonly secret?: { readonly secretName: string }
 }
 

@@ -37,6 +37,9 @@ export async function serveWithDiscovery(namespace: Namespace): Promise<undefine
   await assert.rejects(namespace.run(interrupted, 'kontiki\n'), /The restore is incomplete/)
   await namespace.run(restore, 'kontiki\n')
   assert.equal(await kv(namespace, 'get color'), 'green')
+
+  await namespace.run(restore.replace('store.backup', 'kontiki-before-restore-*'), 'kontiki\n')
+  assert.equal(await kv(namespace, 'get color'), 'red')
 }
 
 export async function serveWithList(namespace: Namespace): Promise<undefined> {
@@ -44,7 +47,8 @@ export async function serveWithList(namespace: Namespace): Promise<undefined> {
   await namespace.run('kubectl delete secret kontiki-start')
   await namespace.run(await prepareRestore(namespace), 'kontiki\n')
 
-  await namespace.run(manual('replaceVolume').replaceAll('app-1', 'kontiki-2'))
+  const replaceVolume = manual('replaceVolume').replace('app-0 app-2 app-3', 'kontiki-0 kontiki-1')
+  await namespace.run(replaceVolume.replaceAll('app-1', 'kontiki-2'))
   await untilRefused(namespace, 'kontiki-2', /--bootstrap or --join must be given/)
   await namespace.run(manual('replaceListedServer'))
   await namespace.ready(3)

@@ -30,6 +30,9 @@ export async function prepareVolume(pod: Pod, name: string, folders: Folders): P
   if (volume?.persistentVolumeClaim !== undefined) {
     return prepareClaim(pod, volume.persistentVolumeClaim.claimName, folders)
   }
+  if (volume?.ephemeral !== undefined) {
+    return prepareClaim(pod, `${pod.metadata.name}-${name}`, folders)
+  }
   const folder = join(folders.scratch, 'volumes', `${pod.metadata.uid}-${name}`)
   await shell(`install -d -m 777 ${folder}`)
   if (volume?.secret !== undefined) {

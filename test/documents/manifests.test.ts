@@ -57,22 +57,61 @@ test.each(manifests)('%s spreads its pods over the zones', (path) => {
   ])
 })
 
-test.each(manifests)('the job of %s keeps seven backups, and deletes none if it fails', (path) => {
+/** Runs a backup job beside one old backup for each content. Returns the days that are left. */
+function runBackupJob(path: string, contents: readonly string[], failingCommand = 'none') {
   const folder = mkdtempSync(join(tmpdir(), 'kontiki-backups-'))
   onTestFinished(() => rmSync(folder, { recursive: true }))
-  const old = [...'12345678'].map((day) => `2020-01-0${day}T030000Z.backup`)
-  for (const name of [...old, 'killed.part']) writeFileSync(join(folder, name), '')
+  writeFileSync(join(folder, 'killed.part'), '')
+  for (const [at, content] of contents.entries()) {
+    writeFileSync(join(folder, `2020-01-0${at + 1}T030000Z.backup`), content)
+  }
   const [container] = specOf(path, 'CronJob').jobTemplate.spec.template.spec.containers
   const [shell, flags, script] = container.command
-  const runWith = (backup: string) => {
-    const local = script.replace(/\S*kontiki backup/, backup).replaceAll('/backups', '.')
-    return spawnSync(shell, [flags, local], { cwd: folder }).status
-  }
-  expect(runWith('false')).toBe(1)
-  expect(readdirSync(folder).sort()).toEqual(old)
-  expect(runWith('touch')).toBe(0)
-  expect(readdirSync(folder).sort()).toEqual([...old.slice(2), expect.stringMatching(/Z\.backup$/)])
+  const fake = `kontiki() { [ $1 != ${failingCommand} ] && touch "$2"; }\n`
+  const local = script.replaceAll('node_modules/.bin/', '').replaceAll('/backups', '.')
+  const { status } = spawnSync(shell, [flags, fake + local], { cwd: folder })
+  const names = readdirSync(folder).sort()
+  expect(names).not.toContain('killed.part')
+  const backups = names.filter((name) => name.endsWith('.backup'))
+  return { status, days: backups.map((name) => /^2020-01-0(\d)/.exec(name)?.[1] ?? '+').join('') }
+}
+
+const goodBackup = `{"clusterId":"a"}\n${'data'.repeat(10)}`
+
+test.each(manifests)('the job of %s keeps seven backups, and deletes none if it fails', (path) => {
+  const old = Array(8).fill(goodBackup)
+  expect(runBackupJob(path, old, 'backup')).toEqual({ status: 1, days: '12345678' })
+  expect(runBackupJob(path, old, 'restore')).toEqual({ status: 1, days: '12345678' })
+  expect(runBackupJob(path, old)).toEqual({ status: 0, days: '345678+' })
 })
+
+test.each(manifests)('the job of %s keeps the last backup before a loss of data', (path) => {
+  for (const emptied of ['{"clusterId":"a"}\n', goodBackup.replace('"a"', '"b"')]) {
+    const old = [goodBackup, goodBackup, ...Array(7).fill(emptied)]
+    expect(runBackupJob(path, old)).toEqual({ status: 0, days: '2456789+' })
+  }
+})
+
+test("each instance in the guide's Compose file restarts, and has its own named volume", () => {
+  const { services, volumes } = parse(/```yaml\n(.*?)```/s.exec(guide)?.[1] ?? '', { merge: true })
+  expect(Object.values(services)).toMatchObject(
+    Object.keys(volumes).map((name) => ({
+      restart: 'unless-stopped',
+      volumes: [`${name}:/app/data`],
+    })),
+  )
+})
+
+test.each(['replaceVolume', 'backUpInServer'] as const)(
+  "the manual's commands %s stop at a failure",
+  (name) => {
+    const cwd = mkdtempSync(join(tmpdir(), 'kontiki-manual-'))
+    onTestFinished(() => rmSync(cwd, { recursive: true }))
+    const commands = `kubectl() { echo called >&2; false; }\n${findBlock(name, readText)}`
+    expect(spawnSync('sh', ['-c', commands], { cwd, encoding: 'utf8' }).stderr).toBe('called\n')
+    expect(readdirSync(cwd)).toEqual([])
+  },
+)
 
 test('compose.yaml requires a secret, and its unexpanded variable is not one', () => {
   const { KONTIKI_SECRET } = parse(readText('deploy/compose.yaml')).services.kontiki.environment
