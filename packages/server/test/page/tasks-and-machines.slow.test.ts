@@ -63,6 +63,8 @@ test('a task that has moved to a later time that has passed is not overdue', asy
   void store.every('moved', '1 0 0 1 1 *', () => {})
   expect(await task('moved', ({ schedule }) => schedule !== old.schedule)).toMatchObject({
     nextAt: Date.UTC(year + 1, 0, 1, 0, 0, 1),
+    running: null,
+    last: { outcome: 'unknown' },
     isOverdue: false,
   })
 })
