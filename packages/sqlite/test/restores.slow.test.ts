@@ -122,7 +122,7 @@ async function beside<Result>(loads: (() => unknown)[], work: Promise<Result>): 
   return result
 }
 
-test(`${backupCount} backups beside writes, slow queries and checkpoints are intact`, async () => {
+test(`${backupCount} backups restore despite writes, queries, checkpoints`, async ({ annotate }) => {
   const dataDir = newFolder()
   // A server waits for several election timeouts between two copies.
   const raft = { electionTimeoutMinMs: 100, electionTimeoutMaxMs: 150, heartbeatIntervalMs: 20 }
@@ -152,5 +152,5 @@ test(`${backupCount} backups beside writes, slow queries and checkpoints are int
     await checkRestoredBank(target, acknowledged)
     rmSync(target, { recursive: true })
   }
-  console.log(`${backupCount} backups were restored, beside`, counts)
+  await annotate(JSON.stringify(counts))
 }, 1_200_000)

@@ -211,7 +211,8 @@ test.each([
   [
     'sqlite3 3.53',
     dump(`${countries} PRAGMA writable_schema=ON;
-      CREATE TABLE IF NOT EXISTS sqlite_sequence(name,seq); ${counters} PRAGMA writable_schema=OFF;`),
+      CREATE TABLE IF NOT EXISTS sqlite_sequence(name,seq); ${counters}
+      PRAGMA writable_schema=OFF;`),
   ],
   ['Python', plainDump(countries + counters)],
   ['D1', d1Export(countries + counters)],
@@ -237,7 +238,7 @@ test.each([1, 15_000])(
   },
 )
 
-test('beside other tables, a large export of D1 runs as written, and an error has advice', async () => {
+test('beside other tables, a large export of D1 runs as written, with advice', async () => {
   const { shell, rows } = await start(['CREATE TABLE other AS SELECT 1'])
   const inserts = `INSERT INTO texts VALUES('${'x'.repeat(200_000)}');\n`.repeat(4)
   const script = d1Export(`CREATE TABLE texts (x);\n${inserts}`)

@@ -1,4 +1,4 @@
-/** Checks the databases in a backup. Its checksum shows only that the file has not changed since. */
+/** Checks the databases in a backup. Its checksum shows only that the file is unchanged. */
 
 import { createReadStream } from 'node:fs'
 import { mkdir, rm, writeFile } from 'node:fs/promises'

@@ -81,7 +81,7 @@ function checkLineEnds(migrations: readonly string[], done: number): void {
     if (i < done || !/\r[^\r\n]/.test(script)) continue
     if (tokensOf(script.replaceAll('\r', '\n')).length === tokensOf(script).length) continue
     const problem =
-      `migration ${i + 1}: a -- comment hides the SQL after it, because its line ends with CR alone; ` +
+      `migration ${i + 1}: a -- comment hides SQL, because its line ends with CR alone; ` +
       'use LF, or add a migration with that SQL if a database has already run this one'
     // A later migration may make up for this one, whose text can then no longer change.
     if (i < migrations.length - 1) warnOnce('KONTIKI_HIDDEN_SQL', problem)
