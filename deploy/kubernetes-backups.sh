@@ -6,7 +6,7 @@ set -euo pipefail
 usage="usage: kubernetes-backups.sh list STATEFULSET
        kubernetes-backups.sh download STATEFULSET FILE [BACKUP]    (default: the latest backup)
        kubernetes-backups.sh move STATEFULSET FILE BACKUP          (downloads it, then deletes it)
-       kubernetes-backups.sh restore STATEFULSET FILE REPLICAS"
+       kubernetes-backups.sh restore STATEFULSET FILE REPLICAS [--allow-inconsistent]"
 
 fail() {
   echo "kubernetes-backups.sh: $1" >&2
@@ -124,7 +124,7 @@ restore_in() {
   kubectl exec -i "$pod" -c restore -- sh -ec '
     cat >/tmp/store.backup
     PATH=$PWD/node_modules/.bin:$PATH
-    kontiki restore /tmp/store.backup "$@"' sh "$@" <"$file"
+    kontiki restore /tmp/store.backup "$@"' sh "$@" $restore_flag <"$file"
 }
 
 stop_pods() {
@@ -322,10 +322,12 @@ confirm() {
 }
 
 restore() {
-  local file=$1 replicas=$2 unchanged="This run has not changed $name." ready saved=
+  local file=$1 replicas=$2 restore_flag=${3:-}
+  local unchanged="This run has not changed $name." ready saved=
   # The checks set these variables for the later stages.
   local mount_path args directory
   advice=$unchanged
+  [[ $restore_flag =~ ^(--allow-inconsistent)?$ ]] || fail "unknown option $restore_flag"
   [ -f "$file" ] || fail "$file is not a file"
   check_replicas "$replicas"
   check_policies
@@ -355,7 +357,7 @@ To discard that data, run 'kubectl scale statefulset $name --replicas 0', and re
 }
 
 case ${1:-}:$# in
-  list:2 | download:[34] | move:4 | restore:4) ;;
+  list:2 | download:[34] | move:4 | restore:[45]) ;;
   --help:1) echo "$usage"; exit ;;
   *) echo "$usage" >&2; exit 2 ;;
 esac

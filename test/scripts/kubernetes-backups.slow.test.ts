@@ -123,3 +123,11 @@ test('move deletes a backup only after a complete download, and overwrites no fi
   expect(run(move)).toMatchObject(refusal('exists already'))
   expect(read('copy')).toBe(backupData)
 })
+
+test('only --allow-inconsistent is passed on, to both trials and both pods', () => {
+  const { run } = openFakeKubernetes()
+  const args = ['restore', 'app', 'my store.backup', '2']
+  expect(run([...args, '--id=a'])).toMatchObject(refusal('unknown option'))
+  const { calls } = run([...args, '--allow-inconsistent'], {}, 'app\n')
+  expect(calls.filter((call) => call.endsWith(' --allow-inconsistent'))).toHaveLength(4)
+})
