@@ -11,7 +11,7 @@ export default defineConfig({
   test: {
     include: ['{test,packages/*/test,course/test}/**/*.test.ts'],
     globalSetup: 'test/harness/whole-run.ts',
-    setupFiles: 'test/harness/file-times.ts',
+    setupFiles: 'test/harness/file-times.setup.ts',
     // Many tests wait for real processes and timeouts, so that two cores have time for four
     // workers.
     maxWorkers: 4,

@@ -150,10 +150,10 @@ export function consoleViolations(code: Code): Violation[] {
 
 /**
  * Test files share a process: a hook of a helper that registers at its import counts only for the
- * first.
+ * first. Vitest runs a setup file again for each test file.
  */
 export function sharedHookViolations(code: Code): Violation[] {
-  if (code.path.endsWith('.test.ts')) return []
+  if (/\.(test|setup)\.ts$/.test(code.path)) return []
   return code.lines.flatMap((line, i) => {
     const isHook = /^(before|after)(Each|All)\(/.test(line)
     return isHook ? [`${code.path}:${i + 1} registers a hook when it is imported`] : []
