@@ -4,6 +4,7 @@
  */
 
 import {
+  type CloseStep,
   checkFunction,
   checkSignal,
   Deadline,
@@ -39,6 +40,9 @@ import type { Slot } from './tasks/task-runner.ts'
 /** Adds a step to `ready` of a store, and its problems to `health`. Ignores other objects. */
 export let addPreparation: (store: object, one: Preparation) => void
 
+/** Adds a step to `close` of a store. Ignores other objects. */
+export let addCloseStep: (store: object, step: CloseStep) => void
+
 /** A replicated store, returned by `openStore` and `connectStore`. */
 export class Store<Value = unknown> extends Keyspace<Value> {
   readonly #connection: StoreConnection
@@ -50,6 +54,9 @@ export class Store<Value = unknown> extends Keyspace<Value> {
   static {
     addPreparation = (store, one) => {
       if (#preparations in store) store.#preparations.push(one)
+    }
+    addCloseStep = (store, step) => {
+      if (#connection in store) store.#connection.closeSteps.push(step)
     }
   }
 

@@ -43,6 +43,10 @@ export class SharedLock {
     this.#cancelTimer = runtime.after(keepMs, () => this.stopKeeping())
   }
 
+  get isKept(): boolean {
+    return this.#keptFor.size > 0
+  }
+
   isKeptFor(write: number): boolean {
     // Read the clock, because the timer is late after a pause of the process.
     return this.#keptFor.has(write) && this.#route.runtime.now() < this.#keptUntil
