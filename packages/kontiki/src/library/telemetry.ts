@@ -86,8 +86,11 @@ const durationsByMeter = new WeakMap<TelemetryMeter, Map<string, Histogram>>()
  * name that is taken, which must not stop the program. Kontiki's parts then share their first
  * histogram. If the program itself has the name, the result is undefined.
  */
-export function createDurations(meter: TelemetryMeter, name: string): Histogram | undefined {
-  const description = 'Time from the call of an operation to its end'
+export function createDurations(
+  meter: TelemetryMeter,
+  name: string,
+  description = 'Time from the call of an operation to its end',
+): Histogram | undefined {
   const known = durationsByMeter.get(meter) ?? new Map<string, Histogram>()
   try {
     const histogram = meter.createHistogram(name, { description, ...secondsBuckets })

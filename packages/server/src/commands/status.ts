@@ -36,6 +36,7 @@ import { deployLines } from '../diagnosis/deploys.ts'
 import { type MachineSummary, summarizeMachines } from '../diagnosis/machines.ts'
 import { quotaLine } from '../diagnosis/resources.ts'
 import { timeoutLines } from '../diagnosis/timeouts.ts'
+import { writeLockLine } from '../diagnosis/write-locks.ts'
 
 export interface StatusFlags extends ClusterFlags {
   readonly timeout: number
@@ -286,10 +287,11 @@ function machineLines(machine: MachineSummary): string[] {
     bytes !== null && `${sizeText(bytes)} ${place}`,
     sqlite !== null && `SQLite ${printable(sqlite)}`,
   ]
-  const line = `${title} has ${facts.filter(Boolean).join(', ')}`
+  const lines = [`${title} has ${facts.filter(Boolean).join(', ')}`]
+  if (machine.writeLock) lines.push(writeLockLine(name, machine.writeLock))
   // `deploymentLines` reports the main state machine.
-  if (waiting === null || name === null) return [line]
-  return [line, `version ${waiting.version} of ${title} is not active yet${lacking}`]
+  if (waiting === null || name === null) return lines
+  return [...lines, `version ${waiting.version} of ${title} is not active yet${lacking}`]
 }
 
 function problemLines(view: ClusterView): string[] {

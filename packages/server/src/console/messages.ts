@@ -127,6 +127,12 @@ export interface MachineRow {
   readonly isFromSnapshot: boolean
   readonly sqlite: string | null
   readonly migrations: number | null
+  readonly writeLock?: {
+    readonly holder: string
+    readonly purpose: string
+    readonly heldMs: number
+    readonly waiting: number
+  }
 }
 
 export interface SqlResult {

@@ -19,8 +19,10 @@ import {
   refusedLoginLine,
   votersFollowing,
 } from './cluster-view.ts'
+import { summarizeMachines } from './machines.ts'
 import { expiryLine, quotaLine } from './resources.ts'
 import { timeoutLines } from './timeouts.ts'
+import { isSlow, writeLockLine } from './write-locks.ts'
 
 /**
  * Returns the findings. If the servers belong to several clusters, each cluster is examined alone.
@@ -42,6 +44,7 @@ export function findings(view: ClusterView): Finding[] {
     ...leaderFindings(view),
     ...view.servers.flatMap((server) => serverFindings(server, view)),
     ...resourceFindings(view),
+    ...writeLockFindings(view),
     ...divergenceFindings(view),
     ...timeoutLines(view).map((line) => note(null, line, 'electionTimeout')),
     ...voteRefusalFindings(view),
@@ -220,6 +223,12 @@ function resourceFindings(view: ClusterView): Finding[] {
   })
   if (quota === null) return expiries
   return [(quota.shortage === 'full' ? fault : note)(null, quota.text), ...expiries]
+}
+
+function writeLockFindings(view: ClusterView): Finding[] {
+  return summarizeMachines(view).flatMap(({ name, writeLock }) =>
+    writeLock && isSlow(writeLock) ? [note(null, writeLockLine(name, writeLock))] : [],
+  )
 }
 
 /** Reports servers that have applied the same entries and have different digests. */

@@ -2,6 +2,7 @@
 import type { ServerStatus } from 'kontiki'
 import { diskFeature, type Features, featuresOfMachine } from 'kontiki/internal/state-machine'
 import { type ClusterView, highest } from './cluster-view.ts'
+import { type WriteLockSummary, writeLockOf } from './write-locks.ts'
 
 export interface MachineSummary {
   /** The name of an additional state machine; null if the cluster has only this state machine. */
@@ -17,10 +18,19 @@ export interface MachineSummary {
   /** For a database: the version of SQLite, and the number of migrations that have run. */
   readonly sqlite: string | null
   readonly migrations: number | null
+  /** Present while the write lock of a database is held. */
+  readonly writeLock?: WriteLockSummary
 }
 
 /** Summarizes each state machine. Empty for a plain store, or a state machine without versions. */
-export function summarizeMachines({ servers }: ClusterView): MachineSummary[] {
+export function summarizeMachines(view: ClusterView): MachineSummary[] {
+  return summarizeCopies(view).map((machine) => {
+    const writeLock = writeLockOf(view, machine.name)
+    return writeLock === undefined ? machine : { ...machine, writeLock }
+  })
+}
+
+function summarizeCopies({ servers }: ClusterView): MachineSummary[] {
   const statuses = servers.flatMap(({ status }) => status ?? [])
   statuses.sort((one, other) => other.lastApplied - one.lastApplied)
   const [newest] = statuses

@@ -49,6 +49,7 @@ const transaction: Description = { operation: 'TRANSACTION', summary: 'TRANSACTI
 export class SqlReporter implements StatementReporter {
   readonly #tracer: Tracer | undefined
   readonly #durations: ReturnType<typeof createDurations> | undefined
+  readonly #lockWaits: ReturnType<typeof createDurations> | undefined
   readonly #details: SpanAttributes
   readonly #summaries = new Map<string, SqlSummary>()
   /** The statements that SQLite has accepted. In others, a badly quoted value looks like a name. */
@@ -58,7 +59,21 @@ export class SqlReporter implements StatementReporter {
     const { tracer, meter } = reporter.telemetry
     this.#tracer = tracer
     this.#durations = meter && createDurations(meter, 'db.client.operation.duration')
+    this.#lockWaits =
+      meter &&
+      createDurations(
+        meter,
+        'kontiki.write_lock.wait.duration',
+        'Time that a call waits for the write lock',
+      )
     this.#details = details
+  }
+
+  /** Measures a wait for the write lock, until the returned function is called. */
+  lockWait(operation: 'TRANSACTION' | 'WRITE'): () => void {
+    const labels = { 'db.system.name': 'sqlite', 'db.operation.name': operation }
+    const start = performance.now()
+    return () => this.#lockWaits?.record((performance.now() - start) / 1000, labels)
   }
 
   statements<Result>(

@@ -1,6 +1,7 @@
 /** The plain writes of one client that wait for the write lock together, and then run together. */
 import { Deadline } from 'kontiki/internal/library'
-import type { Grant } from '../engine/requests.ts'
+import type { Grant, Wait } from '../engine/requests.ts'
+import { holderText } from '../engine/write-lock-state.ts'
 import type { Route } from './route.ts'
 import type { SharedLock } from './shared-lock.ts'
 
@@ -13,14 +14,16 @@ export interface WaitingWrite {
 }
 
 interface LockRequest {
-  /** Resolves when the lock is granted. `onWait` gets the name of an exclusive holder, or ''. */
-  ask(deadline: Deadline, onWait: (claim: string) => void): Promise<Grant>
+  /** Resolves when the lock is granted. */
+  ask(deadline: Deadline, onWait: (wait: Wait) => void): Promise<Grant>
   /** Called just before the writes run, unless they have stopped waiting before the grant. */
   onGrant(grant: Grant): void
 }
 
 export class WaitingWrites {
   isWaiting = true
+  /** Describes the holder that the leader has last reported, for the end of a message. */
+  holderText = ''
   readonly lock: SharedLock
   readonly #route: Route
   readonly #stop = new AbortController()
@@ -34,9 +37,10 @@ export class WaitingWrites {
     this.#route = route
     this.lock = lock
     const untilStopped = Deadline.start({ signal: this.#stop.signal }, route.runtime)
-    ask(untilStopped, (name) => {
+    ask(untilStopped, ({ behind, state = null }) => {
+      this.holderText = holderText(state)
       // Keep the previous name: a new leader reports none until the holder renews its lock.
-      this.#exclusiveName = name || (this.#exclusiveName ?? '')
+      this.#exclusiveName = behind || (this.#exclusiveName ?? '')
       this.#goAheadIfOverdue()
     }).then(
       (grant) => {
@@ -72,11 +76,15 @@ export class WaitingWrites {
     const overdue = (): void => this.letWritesGoAhead()
     const cancel = patienceMs < Infinity ? this.#route.runtime.after(patienceMs, overdue) : null
     this.#writes.set(number, endWait)
+    const reportWait = this.#route.reporter?.lockWait('WRITE')
     try {
       const error = await deadline.within(waited, '').catch(() => {
         const what = this.#exclusiveName || 'a transaction, a migration or a leader'
-        return deadline.error(`the write has waited for ${what}, and was not applied`)
+        return deadline.error(
+          `the write has waited for ${what}, and was not applied${this.holderText}`,
+        )
       })
+      reportWait?.()
       if (running === undefined) throw error
       return await running
     } finally {

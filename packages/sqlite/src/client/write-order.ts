@@ -65,7 +65,8 @@ export class WriteOrder {
       await deadline.within(first, '')
     } catch {
       const what = this.#lockClient.blockerName || 'an earlier write of this program'
-      throw deadline.error(`the write has waited for ${what}, and was not applied`)
+      const { holderText } = this.#lockClient
+      throw deadline.error(`the write has waited for ${what}, and was not applied${holderText}`)
     } finally {
       for (const cancel of timers) cancel?.()
       this.#overdueWrites.delete(place)

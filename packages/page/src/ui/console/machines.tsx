@@ -22,6 +22,7 @@ export function Machines({ health: { machines } }: { readonly health: Health }):
       </p>
     )
   }
+  const hasDatabase = machines.some(({ kind }) => kind === 'database')
   const rows = machines.map((machine) => ({
     id: machine.name ?? '',
     cells: {
@@ -34,6 +35,7 @@ export function Machines({ health: { machines } }: { readonly health: Health }):
           {machine.isFromSnapshot && <small>in the last snapshot</small>}
         </>
       ),
+      ...(hasDatabase && { 'Write lock': <WriteLock of={machine} /> }),
     },
   }))
   const databases = machines.filter(({ kind, version }) => kind === 'database' && version !== null)
@@ -60,6 +62,19 @@ function Version({ of }: { readonly of: MachineRow }): JSX.Element {
           version {waiting.version} {lacking}
         </small>
       )}
+    </>
+  )
+}
+
+function WriteLock({ of: { kind, writeLock } }: { readonly of: MachineRow }): JSX.Element | null {
+  if (kind !== 'database') return null
+  if (writeLock === undefined) return <span class="soft">no known holder</span>
+  const { holder, purpose, heldMs, waiting } = writeLock
+  return (
+    <>
+      {holder}, for {milliseconds(heldMs)}
+      <small>{purpose}</small>
+      <small>{counted(waiting, 'call waits', 'calls wait')}</small>
     </>
   )
 }
