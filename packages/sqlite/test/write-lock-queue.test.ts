@@ -124,7 +124,8 @@ test('urgent writes join a phase until its first writes have left', () => {
 test.each([
   [10, ['v', 'w'], 40],
   [10, ['w'], 20],
-  [500, ['w'], transactionPhaseMsMax],
+  [80, ['w'], transactionPhaseMsMax],
+  [500, ['w'], 500],
 ])('after %i ms of writes by %j, transactions go first for %i ms', (writesMs, clients, firstMs) => {
   const queue = afterWrites(writesMs, clients)
   for (const request of [writes('w/2>1'), transaction('t/2'), transaction('t/3')]) {
