@@ -81,11 +81,13 @@ test('prom-client gets the metrics of two stores, with their queues and SQL', as
       await store.machines.db.get('SELECT * FROM missing').catch(() => {})
     }
     await stores[0].queue('mails').add({})
+    await stores[0].machines.db.transaction(() => {})
     console.log(await register.metrics())
     await Promise.all(stores.map((store) => store.close()))`
   const output = await run('prom-client', program)
   expect(output).toMatch(/^kontiki_server_can_serve\{.*\} 1$/m)
   expect(output).toMatch(/^kontiki_queue_jobs\{queue="mails",state="waiting"\} 1$/m)
   expect(output).toMatch(/^kontiki_store_operation_duration_seconds_count\{.*"put"\} 2$/m)
+  expect(output).toMatch(/^kontiki_write_lock_wait_duration_seconds_count\{.*"TRANSACTION".*\} 1$/m)
   expect(output).toMatch(/^db_client_operation_duration_seconds_count\{.*"SQLITE_ERROR".*\} 2$/m)
 })

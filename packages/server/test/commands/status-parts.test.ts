@@ -253,6 +253,27 @@ describe('state machines and databases', () => {
     ])
   })
 
+  test.each([
+    [20, 30, false],
+    [4000, 30, true],
+    [20, 4000, true],
+  ])('show a write lock held for %i ms, after a wait of %i ms', (heldMs, waitMs, isFinding) => {
+    const names = ['machines.db@1', 'machines.db.disk']
+    const machine = {
+      ...store,
+      'db.writeLockHolder': 'b',
+      'db.writeLockPurpose': 'the import',
+      'db.writeLockHeldMs': heldMs,
+      'db.writeLockWaiting': 7,
+      'db.writeLockLongestWaitMs': waitMs,
+    }
+    const report = answering(leads('a', { machine, features: featuresWith(names, names) }))
+    const held = `b has held the write lock of db for ${heldMs} ms (the import)`
+    const line = `${held}; 7 calls have waited for up to ${waitMs} ms`
+    expect(lines(report)).toContain(line)
+    expect(findingsOf([], viewOf([report])).some(({ text }) => text === line)).toBe(isFinding)
+  })
+
   test('without a store have no name', () => {
     const machine = { sqlite: '3.50.1', fileBytes: 4096, walBytes: 0 }
     const features = featuresWith(['disk'], ['disk'])

@@ -281,6 +281,8 @@ export interface SimProcess {
 /** The path from one host to another. While it is blocked, traffic waits there in order. */
 class HostPath {
   blocks = 0
+  /** Added to the network's delay of each frame. */
+  extraDelayMs: Milliseconds = 0
   readonly #blockedTraffic: (() => void)[] = []
 
   whenUnblocked(action: () => void): void {
@@ -467,7 +469,8 @@ class ConnectionEnd implements Connection {
     const network = this.#network
     this.street.whenUnblocked(() => {
       if (other.process.isGone) return network.cameTooLate(this)
-      this.#lastArrival = Math.max(this.#lastArrival, network.world.now + network.delay())
+      const delayMs = network.delay() + this.street.extraDelayMs
+      this.#lastArrival = Math.max(this.#lastArrival, network.world.now + delayMs)
       other.process.at(this.#lastArrival, () => {
         if (!line.isBroken || !line.losesFramesInFlight) arrive()
       })
