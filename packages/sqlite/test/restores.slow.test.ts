@@ -122,7 +122,7 @@ async function beside<Result>(loads: (() => unknown)[], work: Promise<Result>): 
   return result
 }
 
-test(`${backupCount} backups restore despite writes, queries, checkpoints`, async ({ annotate }) => {
+test(`${backupCount} backups beside writes and checkpoints are intact`, async ({ annotate }) => {
   const dataDir = newFolder()
   // A server waits for several election timeouts between two copies.
   const raft = { electionTimeoutMinMs: 100, electionTimeoutMaxMs: 150, heartbeatIntervalMs: 20 }
