@@ -45,7 +45,7 @@ async function openBlog(): Promise<Database> {
 function withSteps<Db extends Database>(db: Db, onStep: (name: string) => void): Db {
   return new Proxy(db, {
     get: (_, name: string) => {
-      const method = Reflect.get(db, name)?.bind(db)
+      const method = Reflect.get(db as Database, name)?.bind(db)
       if (!['backup', 'transaction', 'import'].includes(name)) return method
       return async (...args: unknown[]) => {
         onStep(`before ${name}`)
