@@ -39,6 +39,7 @@ const benchmarks = {
   sqlite: './dist/sqlite.js',
   grpc: './grpc.mjs',
   failover: './failover.mjs',
+  pauses: './dist/pauses.js',
   recovery: './recovery.mjs',
   memory: './memory.mjs',
 }
@@ -47,11 +48,11 @@ const usage = `usage: npm run bench -- [${Object.keys(benchmarks).join('|')}]...
   --in-flight LIST     concurrent operations in closed loops (1,32,256,1000)
   --payload BYTES      size of a command (256)
   --rounds N           runs of each benchmark, in turn, whose medians are printed (3; service: 1);
-                       failover, size and stalls run once
+                       failover, pauses, size and stalls run once
   --seconds S          duration of each measurement (3, after a second of warm-up;
                        etcd, queue: 2; redis: 1.5; broadcast: 2.5; service: 7)
   --kinds LIST         requests of stalls, workloads of etcd, redis, queue and sqlite,
-                       steps of size, or events of service --minutes
+                       steps of size, callers of pauses, or events of service --minutes
   --rate N             service: offer N requests a second, and do not search for the highest rate
   --minutes N          service: an endurance run at --rate, which verifies the data at its end
   --sizes LIST         size: GiB of keys and values in a store (0.4,4)
