@@ -11,7 +11,7 @@ export interface ClientOptions {
   readonly timeoutMs: Milliseconds
   /**
    * The client switches to the next server if the current one sends nothing for this time while a
-   * request is pending. Default: 500.
+   * request is pending. It still accepts a late answer. Default: 500.
    *
    * After each such timeout of an operation, its next attempt waits twice as long, up to eight
    * times this value. So a cluster that is merely slow does not receive ever more copies of the

@@ -7,6 +7,7 @@ import type { ClientRequestMessage, ClientResponseMessage } from '../wire/index.
 import type { Channel, OpenChannel } from './channel.ts'
 import { OperationList } from './operation.ts'
 import { backoff, type ClientOptions } from './options.ts'
+import { SilenceCheck } from './silence-check.ts'
 import { Alarm, type TimerWheel } from './timer-wheel.ts'
 import type { Trace } from './trace.ts'
 
@@ -19,6 +20,8 @@ export interface LinkParts {
   readonly options: ClientOptions
   readonly trace: Trace | null
   readonly opened: (link: ServerLink) => void
+  /** A silent server has sent a message, which `message` has already received. */
+  readonly resumed: (link: ServerLink) => void
   readonly message: (link: ServerLink, message: ClientResponseMessage) => void
   /**
    * The connection has ended. Requests in flight will not be answered, and waiting ones cannot be
@@ -45,6 +48,11 @@ export class ServerLink {
   readonly arrivingAt: Record<ArrivalPlace, Milliseconds> = { here: -Infinity, there: -Infinity }
   /** When the client last sent a status request to check that the server is alive. */
   probedAt: Milliseconds = Number.NEGATIVE_INFINITY
+  /** The query that the server has answered last. It answers most queries in their order. */
+  readonly lastQuery: { requestId: number; answeredAt: Milliseconds } = {
+    requestId: 0,
+    answeredAt: Number.NEGATIVE_INFINITY,
+  }
   /** The size of the commands and queries in `inFlight`. */
   inFlightBytes = 0
   /** Operations that were assigned to this server and wait for the connection. */
@@ -54,6 +62,7 @@ export class ServerLink {
   readonly #parts: LinkParts
   #channel: Channel | null = null
   #isOpen = false
+  #silenceCheck: SilenceCheck | null = null
   #hasResponded = false
   #failureCount = 0
   #retryAt: Milliseconds = 0
@@ -72,7 +81,17 @@ export class ServerLink {
   }
 
   get isOpen(): boolean {
-    return this.#isOpen
+    return this.#isOpen && !this.isSilent
+  }
+
+  /** True while the connection is kept for the late answers of a server that sends nothing. */
+  get isSilent(): boolean {
+    return this.#silenceCheck !== null
+  }
+
+  /** Whether the server is worth asking: it is not silent, and has not just failed. */
+  isAvailableAt(now: Milliseconds): boolean {
+    return this.#retryAt <= now && !this.isSilent
   }
 
   /** True if there is no connection, no attempt to connect, and no waiting operation. */
@@ -139,14 +158,16 @@ export class ServerLink {
   }
 
   /**
-   * Records that the server did not respond in time. Closes the connection, unless an operation
-   * that cannot be sent again still waits there for its response.
+   * Records that the server did not respond in time. The connection is closed, or stays in use, or
+   * is suspended until the server's next message.
    */
-  markSilent(keepConnection: boolean): void {
+  markSilent(action: 'close' | 'keep' | 'suspend'): void {
     const { attemptTimeoutMs } = this.#parts.options
     const reason = `${this.address} was silent for ${attemptTimeoutMs} ms`
-    if (keepConnection) this.#backOff(reason, attemptTimeoutMs)
-    else this.giveUp(reason, attemptTimeoutMs)
+    if (action === 'close') this.giveUp(reason, attemptTimeoutMs)
+    else this.#backOff(reason, attemptTimeoutMs)
+    if (action !== 'suspend') return
+    this.#silenceCheck ??= new SilenceCheck(this.#parts, this.address, () => this.giveUp(reason))
   }
 
   /** Closes the connection without counting a failure. */
@@ -165,10 +186,22 @@ export class ServerLink {
 
   #onMessage(message: ClientResponseMessage): void {
     this.heardAt = this.#parts.clock.now()
+    if (message.kind === 'clientQueryResponse') {
+      this.lastQuery.requestId = message.requestId
+      this.lastQuery.answeredAt = this.heardAt
+    }
     this.#hasResponded = true
     this.#failureCount = 0
     this.#retryAt = 0
+    const wasSilent = this.isSilent
+    this.#endSilence()
     this.#parts.message(this, message)
+    if (wasSilent && this.isOpen) this.#parts.resumed(this)
+  }
+
+  #endSilence(): void {
+    this.#silenceCheck?.stop()
+    this.#silenceCheck = null
   }
 
   #onFailure(reason: string, firstMs: Milliseconds): void {
@@ -188,6 +221,7 @@ export class ServerLink {
 
   #release(): void {
     const { wheel } = this.#parts
+    this.#endSilence()
     this.#channel = null
     this.#isOpen = false
     this.#hasResponded = false

@@ -33,7 +33,7 @@ test('a large command is sent once while its server shows signs of life', () => 
 
 /** Like {@link start}, with a client that knows only `a`, which answers queries after this time. */
 function startWithQueries(queryMs: number) {
-  const { world, a } = start(0)
+  const { world, cluster, a, b } = start(0)
   const { handle } = a
   a.handle = (message, respond) => {
     const delayMs = message.kind === 'clientQueryRequest' ? queryMs : 0
@@ -41,7 +41,7 @@ function startWithQueries(queryMs: number) {
   }
   const client = world.client(['a:1'], { timeoutMs: 60_000 })
   const copies = () => a.requests.filter((one) => one.kind === 'clientQueryRequest')
-  return { world, client, a, copies }
+  return { world, cluster, client, a, b, copies }
 }
 
 test('the second attempt of a long query waits while its server shows signs of life', () => {
@@ -52,13 +52,15 @@ test('the second attempt of a long query waits while its server shows signs of l
   expect(copies()).toHaveLength(2)
 })
 
-test('a long query is sent again when its server falls silent', () => {
-  const { world, client, a, copies } = startWithQueries(15_000)
-  client.query('long')
+test('a long query goes to another server when its server falls silent', () => {
+  const { world, cluster, client, a, b } = startWithQueries(15_000)
+  client.core.useServers([b.address])
+  const pending = client.query('long')
   world.run(3000)
   a.handle = () => {}
+  cluster.leader = b
   world.run(3000)
-  expect(copies()).toHaveLength(3)
+  expect(pending.result?.error).toBeNull()
 })
 
 test('a long query is sent again in the end, since its response may be lost', () => {

@@ -91,7 +91,7 @@ export async function startCluster() {
     const member = new SimulatedMember(server, stateMachine, upkeep)
     const keys = new MemberStore(member, jsonCodec())
     const store = server.addMachines(keys, member.bytes, machines, timeoutMs, member)
-    return { id, host, cpu, store }
+    return { id, host, cpu, block, store }
   })
   for (const { store } of members) await store.ready()
   await world.admin().transferLeadership('a')

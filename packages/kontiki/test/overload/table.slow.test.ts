@@ -149,7 +149,7 @@ describe.each(Object.entries(bottlenecks))('%s', (_name, bottleneck) => {
 
   test('calls that begin together all succeed, if their work fits into the timeout', async () => {
     const load = await startLoad(bottleneck)
-    for (let left = (onlyReads ? 2 : 4) * capacity; left > 0; left--) load.begin()
+    for (let left = 4 * capacity; left > 0; left--) load.begin()
     expect(failuresOf(await load.results())).toEqual([])
     expect(load.cluster.warnings).not.toContain('OVERLOADED')
   })
