@@ -13,7 +13,7 @@ type Renewal = readonly ['ok' | 'fails' | 'notFound', number]
 test.each<[string, Renewal[], string[], number]>([
   ['no answer', [], ['3000 for 6000'], 9000],
   ['a quick answer', [['ok', 0]], ['3000 for 6000', '6000 for 6000'], 12_000],
-  ['a slow answer', [['ok', 3000]], ['3000 for 6000', '8000 for 4000'], 12_000],
+  ['a slow answer', [['ok', 3000]], ['3000 for 6000', '6000 for 6000'], 12_000],
   ['an answer after the end', [['ok', 6001]], ['3000 for 6000'], 9000],
   ['a quick failure', [['fails', 0]], ['3000 for 6000', '3450 for 5550'], 9000],
   ['a slow failure', [['fails', 5000]], ['3000 for 6000', '8450 for 3000'], 9000],
@@ -44,7 +44,7 @@ test.each([
   ['the lease of a released lock', true],
 ])('%s counts from its request, however late the answer is', async (_, isSpare) => {
   const runtime = { ...manualClock(), leaseId: () => 1n }
-  const delaysMs = isSpare ? [0, 3000] : [3000]
+  const delaysMs = isSpare ? [0, 2500] : [2500]
   const sent: string[] = []
   const send = ({ kind }: { kind: string }) => {
     sent.push(kind)
@@ -55,9 +55,9 @@ test.each([
   const lock = { confirm: async () => {}, release: async () => true, stopped() {} }
   const open = () => leases.open(9, {}, { ...lock, needsGrant: false })
   if (isSpare) await Promise.all([open().then((lease) => lease.close()), runtime.pass(2000)])
-  const [lease] = await Promise.all([open(), runtime.pass(3000)])
+  const [lease] = await Promise.all([open(), runtime.pass(2500)])
   expect(sent).toEqual(isSpare ? ['grantLease', 'renewLease'] : ['grantLease'])
-  await runtime.pass(5999)
+  await runtime.pass(6499)
   expect(lease.isValid).toBe(true)
   await runtime.pass(1)
   expect(lease.isValid).toBe(false)

@@ -108,7 +108,8 @@ export class Lease {
     const { runtime } = this.#actions
     const leftMs = Math.max(0, this.#validUntil - runtime.now())
     this.#cancelDeadline = runtime.after(leftMs, () => this.#markLost())
-    this.#renewAfter(leftMs / 3)
+    // Each renewal gets two thirds of the TTL if possible, so it follows a slow one at once.
+    this.#renewAfter(Math.max(0, leftMs - (2 * this.#ttlMs) / 3))
   }
 
   #renewAfter(ms: number): void {
