@@ -122,7 +122,7 @@ test.for(Object.entries(placements))(
 
     /** Each payment job commits a receipt, whose version counts those commits. */
     async function expectOneReceiptEach(orders: readonly Order[]): Promise<void> {
-      const store = connectStore({ servers: fleet.addresses.join(), secret, timeoutMs: 60_000 })
+      const store = connectStore({ servers: fleet.addresses.join(), secret })
       try {
         const payments = store.queue('payments')
         await checkEach(orders, async ({ customer, id }) => {

@@ -189,7 +189,7 @@ export const features: Readonly<Record<string, Feature>> = {
     const queue = store.queue(key)
     expect([await queue.pause(), await queue.isPaused(), await queue.resume()]).not.toContain(false)
   }),
-  'RetryLater and queue.retryAll': runningJob(async ({ service, store, name, key, loop }) => {
+  'RetryLater and queue.retryAll': runningJob(async ({ store, name, key, loop }) => {
     const queue = store.queue<string>(name)
     const errors = new Map<string, Error[]>()
     const handle = (input: string): void => {
@@ -197,9 +197,7 @@ export const features: Readonly<Record<string, Feature>> = {
       const error = errors.get(input)?.shift()
       if (error !== undefined) throw error
     }
-    // If a pause of a busy host ended the worker's lease, the job would lose its only attempt.
-    const ttl = `${service.patienceMs}ms`
-    loop(() => queue.work(handle, { attempts: 1, ttl, onError() {} }))
+    loop(() => queue.work(handle, { attempts: 1, onError() {} }))
     await queue.add(key, { id: key })
     const failed = await queue.get(key, { wait: '1h' })
     expect([failed?.state, failed?.error], failed?.error).toEqual(['failed', 'refused'])
