@@ -231,6 +231,10 @@ export const processWarnings: Advice = {
   KONTIKI_LONG_WRITE: 'A write to the database has run for 30 seconds, and delays later writes.',
   KONTIKI_WRITE_OUTSIDE_TRANSACTION: `The callback of a transaction has written on db. That write
     is not rolled back. Run it on tx, or after the transaction.`,
+  KONTIKI_INEXACT_CHANGES: `A write uses the SQL function changes(), whose result can be wrong until
+    all members are up and run release 0.7 or later. Finish the upgrade, and start all members.`,
+  KONTIKI_FULL_TEXT_ROWID: `In a transaction, last_insert_rowid() is 0 after a write to an FTS3 or
+    FTS4 index. Use the lastInsertRowid of the result, RETURNING, or FTS5.`,
   KONTIKI_READ_DURING_COMMIT: `The program has first read changes or lastInsertRowid during a
     commit, and has received an outdated value. Read it before or after the commit.`,
   KONTIKI_RESTRICTED_DEFINITION: `Some statements that use a new view, default or trigger will be

@@ -72,7 +72,9 @@ export class StoreRouter extends Runner {
     this.describeCommand = store.describeCommand
     this.#store = runnerOf(store)
     this.#machines = new Map([...machines].map(([name, machine]) => [name, runnerOf(machine)]))
-    const [additions, onDemand]: [string[], string[]] = [[], []]
+    const additions: string[] = []
+    const onDemand: string[] = []
+    const unusedAtFirst: string[] = []
     for (const [name, { features }] of machines) {
       if (features === undefined) continue
       this.features.add(
@@ -81,12 +83,14 @@ export class StoreRouter extends Runner {
       )
       additions.push(...qualifiedNames(name, features.use?.additions))
       onDemand.push(...qualifiedNames(name, features.use?.onDemand))
+      unusedAtFirst.push(...qualifiedNames(name, features.use?.unusedAtFirst))
       features.onSnapshotWanted = () => this.features.onSnapshotWanted()
     }
     this.features.hooks = hooksForMachines(this.features, this.#machines)
     this.features.use = {
       additions,
       onDemand,
+      unusedAtFirst,
       usedBy: (request, kind) => this.#newFeaturesUsedBy(request, kind),
     }
   }

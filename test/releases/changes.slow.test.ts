@@ -1,0 +1,104 @@
+/** Release 0.6.0 has a wrong `changes()`. Only a program that uses it loses its rollback. */
+import { join } from 'node:path'
+import * as current from '@kontiki/sqlite'
+import { beforeAll, expect, onTestFinished, test } from 'vitest'
+import { newFolder } from '../../packages/sqlite/test/copy.ts'
+import { provideDriver } from '../../scripts/sqlite/driver.ts'
+import { freePorts, waitFor } from '../harness/waiting.ts'
+import { collectWarnings } from '../harness/warnings.ts'
+import { type Library, loadRelease } from './libraries.ts'
+
+beforeAll(provideDriver, 900_000)
+
+type Release = Library['sqlite']
+
+const ids = ['a', 'b', 'c']
+const schema = `CREATE TABLE stock (id INTEGER PRIMARY KEY, items); INSERT INTO stock VALUES (1, 1e6);
+  CREATE TABLE orders (id INTEGER PRIMARY KEY); CREATE TABLE changes (text)`
+const take = 'UPDATE stock SET items = items - 1 WHERE id = 1 AND items > 0'
+const order = 'INSERT INTO orders SELECT ? WHERE changes() = 1'
+
+async function startCluster(first: Release, migrations = [schema]) {
+  const folder = newFolder()
+  const servers = (await freePorts(3)).map((port, at) => `${ids[at]}=127.0.0.1:${port}`).join()
+  const members = new Map<string, current.DatabaseMember>()
+  const errors: unknown[] = []
+  const restart = async (id: string, { openDatabase }: Release): Promise<void> => {
+    await members.get(id)?.close()
+    const place = { id, servers, dataDir: join(folder, id), bootstrap: true }
+    const db = await openDatabase({ ...place, migrations, timeoutMs: 60_000 })
+    onTestFinished(() => db.close())
+    db.server.on('error', (error) => errors.push(error))
+    members.set(id, db)
+    await db.ready()
+  }
+  await Promise.all(ids.map((id) => restart(id, first)))
+  const client = first.connectDatabase({ servers, timeoutMs: 60_000 })
+  onTestFinished(() => client.close())
+  const expectOnAll = async (sql: string, rows: unknown[][]): Promise<void> => {
+    await client.compare()
+    for (const db of members.values()) {
+      expect((await db.table(sql)).rows).toEqual(rows)
+      expect(db.server.status().cluster?.repairs ?? []).toEqual([])
+    }
+    expect(errors).toEqual([])
+  }
+  const features = () => members.get('a')?.server.status().features
+  const isActive = () =>
+    features()?.active?.names.includes('disk.revision-4') && !features()?.unused?.length
+  return { client, restart, expectOnAll, features, isActive }
+}
+
+test('a program with changes() is upgraded under writes, and loses no order', async () => {
+  const warnings = collectWarnings()
+  const earlier = (await loadRelease('0.6.0')).sqlite
+  const { client, restart, expectOnAll, isActive } = await startCluster(earlier)
+  const sell = (id: number, sql = order) => client.batch([{ sql: take }, { sql, params: [id] }])
+  // A running cluster of 0.6.0 has the statement in its caches. This batch changes no row.
+  await client.batch([{ sql: 'DELETE FROM stock WHERE id = 0' }, { sql: order, params: [0] }])
+  let sold = 0
+  let isSelling = true
+  const selling = (async () => {
+    for (; isSelling; sold++) await sell(sold)
+  })()
+  for (const id of ids) {
+    const wanted = sold + 20
+    await waitFor('further sales', () => sold >= wanted)
+    expect(isActive()).toBe(false)
+    await restart(id, current)
+  }
+  await waitFor('the activation', isActive)
+  isSelling = false
+  await selling
+  await sell(sold, order.toLowerCase())
+  const counts = 'SELECT count(*), (SELECT 1e6 - items FROM stock) FROM orders'
+  await expectOnAll(counts, [[sold + 1, sold + 1]])
+  expect(warnings).toContainEqual(expect.stringContaining('changes() can be wrong'))
+})
+
+test('a schema with changes() activates the feature without a write', async () => {
+  const earlier = (await loadRelease('0.6.0')).sqlite
+  const migrations = [schema, 'CREATE TABLE counts (count DEFAULT (changes()))']
+  const { client, restart, expectOnAll, isActive } = await startCluster(earlier, migrations)
+  for (const id of ids) await restart(id, current)
+  await waitFor('the activation', isActive, 60_000)
+  await client.run('INSERT INTO counts DEFAULT VALUES')
+  await expectOnAll('SELECT * FROM counts', [[0]])
+})
+
+test.each(['an upgraded', 'a new'])('%s cluster without changes() rolls back', async (kind) => {
+  const earlier = (await loadRelease('0.6.0')).sqlite
+  const { client, restart, expectOnAll, features } = await startCluster(
+    kind === 'a new' ? current : earlier,
+  )
+  if (kind === 'a new') await waitFor('the unused feature', () => features()?.unused?.length === 1)
+  const sql = "INSERT INTO changes (text) VALUES ('changes()' || last_insert_rowid() || ?)"
+  for (const release of [current, earlier]) {
+    for (const id of ids) {
+      await restart(id, release)
+      await client.run(sql, ['changes()'])
+      await client.transaction((tx) => tx.run(sql, ['changes()']))
+    }
+  }
+  await expectOnAll('SELECT count(*) FROM changes', [[12]])
+})
