@@ -1,7 +1,11 @@
-/** Random schemas and statements. Many fail, as a constraint or a dropped column decides. */
+/**
+ * Random schemas and statements. Many fail, as a constraint or a dropped column decides.
+ * docs/internals/sqlite.md lists the constructs that are left out, with the reasons.
+ */
 import type { Random } from 'kontiki/internal/base/random.js'
-import type { Driver } from '../src/engine/driver.ts'
-import type { SqlValue } from '../src/engine/values.ts'
+import type { Driver } from '../../src/engine/driver.ts'
+import type { SqlValue } from '../../src/engine/values.ts'
+import { isInteractive, type Kind, type Program } from './programs.ts'
 
 export interface RandomStatement {
   readonly sql: string
@@ -14,6 +18,42 @@ interface Table {
   readonly columns: string[]
 }
 
+/** Where the next statement will stand. */
+interface Place {
+  readonly kind: Kind
+  readonly followsRowChange: boolean
+}
+
+/** The values in `noise` are compared between the copies, and not with plain SQLite. */
+export const schema: Program = {
+  kind: 'batch',
+  statements: [
+    `CREATE TABLE noise (id INTEGER PRIMARY KEY,
+      r DEFAULT (random()), at DEFAULT CURRENT_TIMESTAMP)`,
+    'CREATE TABLE audit (count DEFAULT (changes()), id DEFAULT (last_insert_rowid()))',
+    'CREATE VIEW counters AS SELECT changes() AS count, last_insert_rowid() AS id',
+    'CREATE VIRTUAL TABLE words USING fts5(text)',
+    'CREATE VIRTUAL TABLE boxes USING rtree(id, low, high)',
+  ].map((sql) => ({ sql, params: [] })),
+}
+
+export const isRowChange = (sql: string): boolean => /^(INSERT|REPLACE|UPDATE|DELETE)/.test(sql)
+
+const counterReads = [
+  'SELECT changes(), last_insert_rowid()',
+  'SELECT * FROM counters',
+  'INSERT INTO audit VALUES (changes(), last_insert_rowid())',
+  'INSERT INTO audit DEFAULT VALUES',
+]
+
+/** These statements have an effect only until the end of their transaction. */
+const localStatements = [
+  'PRAGMA defer_foreign_keys = ON',
+  'CREATE TEMP TABLE scratch AS SELECT * FROM audit LIMIT 3',
+  'UPDATE scratch SET id = 0',
+]
+
+const raises = ['IGNORE', 'IGNORE', "ABORT, 'no'", "ABORT, 'no'", "ROLLBACK, 'no'"]
 const tableNames = ['t0', 't1', 't2', 't3', 't4', 't5']
 const texts = ['', 'a', 'A', 'b ', 'Zoë', '7', '2020-02-29', '{"a":[1,2]}', 'sqlite_master', "it's"]
 const actions = ['CASCADE', 'SET NULL', 'SET DEFAULT', 'RESTRICT', 'NO ACTION']
@@ -21,12 +61,15 @@ const conflicts = ['', '', 'OR REPLACE', 'OR REPLACE', 'OR IGNORE', 'OR FAIL']
 
 export class RandomSql {
   readonly #random: Random
+  /** Whether statements write to the full-text index. Only `counterReads` then call `changes()`. */
+  readonly #hasFullText: boolean
   /** The tables that exist, as `readSchema` has found them. */
   #tables: Table[] = []
   /** Programs repeat their statements, so the members' prepared statements must stay right. */
   readonly #used: string[] = []
 
-  constructor(random: Random) {
+  constructor(random: Random, { hasFullText }: { hasFullText: boolean }) {
+    this.#hasFullText = hasFullText
     this.#random = random
   }
 
@@ -38,17 +81,51 @@ export class RandomSql {
     this.#tables = rows.map(([name, all]) => ({ name: `${name}`, columns: JSON.parse(`${all}`) }))
   }
 
-  next(): RandomStatement {
+  next({ kind, followsRowChange }: Place): RandomStatement {
     const random = this.#random
-    if (this.#tables.length < 3 && random.chance(0.1))
-      return { sql: this.#createTable(), params: [] }
-    if (random.chance(0.01)) return { sql: this.#definition(), params: [] }
+    const mayReadChanges = followsRowChange || !this.#hasFullText
+    let sql = this.#usualStatement()
+    if (kind !== 'statement' && mayReadChanges && random.chance(0.15))
+      sql = random.pick(counterReads)
+    else if (isInteractive(kind) && random.chance(0.1)) sql = this.#savepoint()
+    else if (kind !== 'statement' && followsRowChange && random.chance(0.02))
+      sql = random.pick(localStatements)
+    if (isInteractive(kind) || sql.startsWith('CREATE')) sql = sql.replaceAll('OR FAIL', 'OR ABORT')
+    if (kind === 'migration') sql = sql.replaceAll('?', () => this.#literal())
+    return { sql, params: [...sql.matchAll(/\?/g)].map(() => this.#value()) }
+  }
+
+  #usualStatement(): string {
+    const random = this.#random
+    if (this.#tables.length < 3 && random.chance(0.5)) return this.#createTable()
+    if (random.chance(0.03)) return this.#definition()
     if (this.#used.length < 20 || random.chance(0.2)) {
-      this.#used.push(random.chance(0.25) ? this.#query() : this.#write(() => '?', true))
+      const leaf = (): string => (random.chance(0.1) ? this.#counter() : '?')
+      this.#used.push(random.chance(0.25) ? this.#query() : this.#write(leaf, true))
       if (this.#used.length > 60) this.#used.shift()
     }
-    const sql = random.pick(this.#used)
-    return { sql, params: [...sql.matchAll(/\?/g)].map(() => this.#value()) }
+    return random.pick(this.#used)
+  }
+
+  #counter(): string {
+    return this.#hasFullText || this.#random.chance(0.4) ? 'last_insert_rowid()' : 'changes()'
+  }
+
+  #savepoint(): string {
+    const verb = this.#random.pick(['SAVEPOINT', 'SAVEPOINT', 'ROLLBACK TO', 'RELEASE'])
+    return `${verb} s${this.#random.integer(0, 1)}`
+  }
+
+  #writeOfVirtualTable(leaf: () => string): string {
+    const id = this.#random.integer(1, 9)
+    if (!this.#hasFullText) return `REPLACE INTO boxes VALUES (${id}, 0, ${id})`
+    return this.#one(
+      () => `REPLACE INTO words (rowid, text) VALUES (${id}, ${leaf()})`,
+      () => `INSERT INTO words VALUES (${leaf()}), (${leaf()})`,
+      () => `UPDATE words SET text = ${leaf()} WHERE rowid < ${id}`,
+      () => `DELETE FROM words WHERE rowid > ${id}`,
+      () => `INSERT INTO words (words) VALUES ('${this.#random.pick(['optimize', 'rebuild'])}')`,
+    )
   }
 
   /** Inserts the largest rowid, and can replace that row by one without a rowid. */
@@ -151,20 +228,21 @@ export class RandomSql {
     const { name, columns } = table
     const some = columns.filter((_, i) => i === columns.length - 1 || random.chance(0.8))
     const row = (): string => `(${some.map(leaf)})`
+    const laterRow = (): string => row().replaceAll('last_insert_rowid()', '?')
     const conflict = random.chance(0.01) ? 'OR ROLLBACK' : random.pick(conflicts)
     const insert = `INSERT ${conflict} INTO ${name} (${some})`
     const set = `SET ${random.pick(columns)} = ${this.#expression(columns, leaf)}`
     const where = `WHERE ${this.#condition(table, leaf)}`
-    const returning = this.#maybe(mayReturn ? 0.2 : 0, ' RETURNING *')
-    if (random.chance(0.04))
-      return `REPLACE INTO words (rowid, text) VALUES (${random.integer(1, 9)}, ${leaf()})`
+    const returning = this.#maybe(mayReturn ? 0.2 : 0, ` RETURNING *, ${this.#counter()}`)
+    if (random.chance(0.1)) return this.#writeOfVirtualTable(leaf)
     const sql = this.#one(
       () => `${insert} VALUES ${row()}`,
-      () => `${insert} VALUES ${row()}, ${row()}, ${row()}`,
+      () => `${insert} VALUES ${row()}, ${laterRow()}, ${laterRow()}`,
       () => `${insert} VALUES ${row()} ON CONFLICT DO UPDATE ${set}`,
       () => `${insert} ${this.#join(some.length)}`,
       () => `UPDATE ${random.pick(conflicts)} ${name} ${set} ${where}`,
       () => `UPDATE ${random.pick(conflicts)} ${name} ${set} ${where}`,
+      () => `${insert} SELECT ${some.map(leaf)} WHERE ${this.#counter()} > 0`,
       () => `DELETE FROM ${name} ${where}`,
       () => `DELETE FROM ${name} WHERE (SELECT count(*) FROM ${name}) > 60`,
     )
@@ -210,6 +288,7 @@ export class RandomSql {
     const changed = (): string =>
       `${event.endsWith('DELETE') ? 'old' : 'new'}.${random.pick(columns)}`
     const trigger = `CREATE TRIGGER g${number} ${event} ON ${name} BEGIN`
+    const audit = `INSERT INTO audit VALUES (${this.#counter()}, ${this.#counter()})`
     return this.#one(
       () => this.#createTable(),
       () => this.#createTable(),
@@ -218,6 +297,9 @@ export class RandomSql {
         `${index} (${this.#expression(columns, () => '3')})
           ${this.#maybe(0.3, `WHERE ${column} > 3`)}`,
       () => `${trigger} ${this.#write(changed, false)}; END`,
+      () => `${trigger} ${audit}; ${this.#write(changed, false)}; ${audit}; END`,
+      () => `${trigger} ${this.#writeOfVirtualTable(changed)}; END`,
+      () => `${trigger} SELECT RAISE(${random.pick(raises)}) WHERE ${changed()} % 7 = 3; END`,
       () => `${trigger} REPLACE INTO noise (id) VALUES (${number}); END`,
       () => `CREATE VIEW v${number % 2} AS ${this.#join(2)}`,
       () => `CREATE TABLE ${random.pick(tableNames)} AS SELECT * FROM ${name}`,

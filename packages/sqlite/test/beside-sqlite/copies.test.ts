@@ -1,0 +1,9 @@
+import { beforeEach, test } from 'vitest'
+import { requireDriver } from '../transactions/simulated.ts'
+import { compareCopies } from './copies.ts'
+
+beforeEach(requireDriver)
+
+test.each([1, 2])('three copies agree with plain SQLite, seed %i', (seed) =>
+  compareCopies(seed, 400),
+)

@@ -1,0 +1,150 @@
+/** `changes()` before and after the feature that makes it exact, and the first use of the feature. */
+import { openCluster } from '@kontiki/testing'
+import { beforeEach, expect, test } from 'vitest'
+import { collectWarnings } from '../../../../test/harness/warnings.ts'
+import { callsChanges, spoiledRowidText } from '../../src/engine/counters.ts'
+import { featureUseOf } from '../../src/engine/feature-use.ts'
+import { revision4 } from '../../src/engine/features.ts'
+import type { Transaction } from '../../src/engine/procedures.ts'
+import { encode } from '../../src/engine/values.ts'
+import type { Database } from '../../src/index.ts'
+import { newFolder } from '../copy.ts'
+import { requireDriver, SimulatedCopy } from '../transactions/simulated.ts'
+
+beforeEach(requireDriver)
+
+const tables = ['CREATE TABLE items (name)', 'CREATE TABLE counts (count)']
+const insert = "INSERT INTO items VALUES ('a'), ('b'), ('c')"
+const record = 'INSERT INTO counts VALUES (changes())'
+const steps = [{ sql: insert }, { sql: record }]
+
+function withoutFeature(folder?: string): SimulatedCopy {
+  const copy = new SimulatedCopy({}, folder)
+  copy.features = copy.features.filter((name) => name !== revision4)
+  return copy
+}
+
+test.each([
+  ['SELECT CHANGES ( )', true],
+  ['SELECT "changes"(*)', true],
+  ['SELECT changes /* rows */ (-- none\n)', true],
+  ["SELECT 'changes()' -- changes()", false],
+  ['INSERT INTO changes (/* key */ id) VALUES (1)', false],
+  ['SELECT total_changes()', false],
+])('whether %j calls changes(): %s', (sql, calls) => {
+  expect(callsChanges(sql)).toBe(calls)
+  const used = featureUseOf({}).usedBy(encode(['batch', [sql, ['changes()'], null]]), 'command')
+  expect(used).toEqual(calls ? [revision4] : [])
+})
+
+test('the source code of a procedure shows its use', () => {
+  const { usedBy } = featureUseOf({
+    sql: { 1: (tx) => tx.get('SELECT changes()') },
+    method: { 1: (_, draft: { changes(): number }) => draft.changes() },
+  })
+  expect(usedBy(encode(['call', 'sql', null, []]), 'command')).toEqual(['sql@1', revision4])
+  expect(usedBy(encode(['call', 'method', null, []]), 'command')).toEqual(['method@1'])
+})
+
+test('entries and trials keep their results until the feature is active', async () => {
+  const copy = withoutFeature()
+  await copy.write(...tables)
+  await copy.write(insert, record)
+  await copy.write(insert, record)
+  const readAtStart = () =>
+    copy.connect().transaction(async (tx) => {
+      const { rows } = await tx.table('SELECT changes()')
+      await tx.run('INSERT INTO counts VALUES (?)', rows[0])
+    })
+  await readAtStart()
+  copy.features.push(revision4)
+  await readAtStart()
+  expect(await copy.rows('SELECT * FROM counts')).toEqual([[0], [3], [1], [0]])
+})
+
+test.each([
+  ['on the event loop', insert],
+  ['in a helper', "UPDATE items SET name = 'x'"],
+])('without the feature, a restarted copy agrees with a running one %s', async (_, write) => {
+  const folder = newFolder()
+  const running = withoutFeature()
+  const stopped = withoutFeature(folder)
+  await running.write(...tables, insert)
+  await running.write(write, record)
+  await stopped.apply(running.log)
+  await stopped.file.close()
+  await running.write(write, record)
+  await running.propose(['migrate', 1, `${write}; ${record.toLowerCase()}`])
+  await running.write('CREATE TABLE other (id)')
+  await running.write(write, record)
+  const restarted = withoutFeature(folder)
+  await restarted.apply(running.log.slice(2))
+  for (const copy of [running, restarted]) {
+    expect(await copy.rows('SELECT * FROM counts')).toEqual([[0], [3], [0], [0]])
+  }
+})
+
+test.each(['fts4', 'fts5'])('a write to an index of %s keeps both counters', async (module) => {
+  const copy = new SimulatedCopy()
+  await copy.write(...tables, `CREATE VIRTUAL TABLE words USING ${module}(text)`)
+  await copy.write("INSERT INTO words VALUES ('a')", 'SELECT changes()')
+  // The internal row with the rowid 1 is the hold flag.
+  expect(copy.file.requests.isHeld()).toBe(false)
+  for (let round = 0; round < 2; round++) {
+    const both = "INSERT INTO counts SELECT changes() || ' ' || last_insert_rowid()"
+    await copy.write("INSERT INTO words VALUES ('b'), ('c')", both)
+  }
+  expect(await copy.rows('SELECT * FROM counts')).toEqual([['2 3'], ['2 5']])
+})
+
+test('a transaction warns of last_insert_rowid() beside an index of FTS4', async () => {
+  const warnings = collectWarnings()
+  const { db } = new SimulatedCopy({ migrations: tables })
+  const write = () =>
+    db.transaction((tx) => tx.run('INSERT INTO counts SELECT last_insert_rowid()'))
+  await write()
+  await db.run('CREATE VIRTUAL TABLE words USING fts4(text)')
+  await db.transaction((tx) => tx.run(insert))
+  expect(warnings).toEqual([])
+  await write()
+  expect(warnings).toEqual([spoiledRowidText])
+})
+
+const procedures = {
+  count: { 1: (tx: Transaction) => steps.map(({ sql }) => tx.run(sql)) },
+}
+
+const firstUses: Record<string, (db: Database) => Promise<unknown>> = {
+  'a batch': (db) => db.batch(steps),
+  'a batch in pieces': (db) =>
+    db.batch([{ sql: 'SELECT length(?)', params: ['x'.repeat(1_200_000)] }, ...steps]),
+  'a batch with a trial': (db) =>
+    db.batch([
+      { sql: insert },
+      { sql: "INSERT INTO counts SELECT 3 WHERE changes() LIKE '3'", expectRows: 1 },
+    ]),
+  'a transaction': async (db) => {
+    const tx = await db.begin()
+    for (const { sql } of steps) await tx.run(sql)
+    await tx.commit()
+  },
+  'a procedure whose source code lacks the SQL': (db) => db.call('count'),
+}
+
+test.each(Object.entries(firstUses))(
+  'the first use works in %s, with a member down',
+  async (_, use) => {
+    await using cluster = openCluster(3, { database: { migrations: tables, procedures } })
+    await cluster.db.ready()
+    await cluster.run(2000)
+    cluster.crash(cluster.leader as string)
+    await use(cluster.db)
+    expect(await cluster.db.all('SELECT * FROM counts')).toEqual([{ count: 3 }])
+  },
+)
+
+test('the first migration of a new cluster can use changes()', async () => {
+  const migrations = [[...tables, insert, record].join(';')]
+  await using cluster = openCluster(3, { database: { migrations } })
+  expect(await cluster.db.all('SELECT * FROM counts')).toEqual([{ count: 3 }])
+})
