@@ -176,13 +176,12 @@ test.each(numbers(3))('a crash of the leader repeats no transaction (seed %i)', 
   expect(await claims).toEqual(Array(20).fill(true))
 })
 
-test('a follower needs one round trip for a burst, once its entries are shared', async () => {
+test('transactions take one round trip at a follower, also during the activation', async () => {
   const { cluster, finish, follower } = await openMembers()
-  // Until they share entries, the transactions exceed an idle client's congestion window.
-  for (const roundTrips of [2, 2, 1, 1]) {
+  for (let round = 0; round < 4; round++) {
     const beganAt = cluster.nowMs
     const endedAt = await finish(crowd(follower as Store).then(() => cluster.nowMs))
-    expect(Math.round((endedAt - beganAt) / (2 * delayMs))).toBe(roundTrips)
+    expect(Math.round((endedAt - beganAt) / (2 * delayMs))).toBe(1)
     await cluster.run(1500)
   }
   expect(cluster.status(follower.id)?.features?.active?.names).toContain(transactionBatchesFeature)

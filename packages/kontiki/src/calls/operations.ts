@@ -137,6 +137,21 @@ export interface ByteClient {
 /** The settings for a member's maintenance, which must not wait behind its program's commands. */
 export const urgentSettings: ProposeSettings = {}
 
+const cheapMark = Symbol('isCheap')
+
+/** Returns settings that mark a command as cheap for the congestion window. */
+export function asCheap(settings: ProposeSettings = {}): ProposeSettings {
+  // A copy would lose inherited settings, and hide an invalid argument.
+  const isPlain = settings !== null && Object.getPrototypeOf(settings) === Object.prototype
+  if (!isPlain || settings === urgentSettings) return settings
+  return { [cheapMark]: true, ...settings } as ProposeSettings
+}
+
+/** Whether these settings come from {@link asCheap}. */
+export function isMarkedCheap(settings: ProposeSettings): boolean {
+  return cheapMark in Object(settings)
+}
+
 const noSettings = {}
 const consistencies: readonly unknown[] = ['linearizable', 'lease', 'stale']
 
@@ -175,11 +190,12 @@ export class PortableOperations<Command, Query, Result, Answer> {
       checkSwitch('session', session)
       if (timeoutMs !== undefined) checkTime('timeoutMs', timeoutMs)
       const isUrgent = settings === urgentSettings
+      const isCheap = isMarkedCheap(settings)
       const hasSignal = signal !== undefined
       const options =
         timeoutMs === undefined
-          ? { session, hasSignal, isUrgent }
-          : { session, hasSignal, timeoutMs }
+          ? { session, hasSignal, isCheap, isUrgent }
+          : { session, hasSignal, isCheap, timeoutMs }
       const start = (done: (result: RequestResult) => void): Cancel => {
         return this.#core.request(bytes, options, done)
       }

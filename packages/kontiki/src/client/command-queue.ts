@@ -5,6 +5,7 @@
  */
 import type { Clock } from '../ports/index.ts'
 import type { Milliseconds } from '../raft/index.ts'
+import type { Backlog } from '../wire/index.ts'
 import { CongestionWindow } from './congestion-window.ts'
 import { LoadShedding } from './load-shedding.ts'
 import { type ClientOperation, OperationList } from './operation.ts'
@@ -64,9 +65,9 @@ export class CommandQueue {
   }
 
   /** Handles the answer to a command that has reached the state machine. */
-  applied(command: ClientOperation, backlogMs: Milliseconds, now: Milliseconds): void {
+  applied(command: ClientOperation, backlog: Backlog, now: Milliseconds): void {
     if (command.flight === null) return
-    this.#window.measure(command.flight, backlogMs, now)
+    this.#window.measure(command.flight, backlog, now)
     this.#shedding.answered()
     this.release(command)
   }
@@ -122,7 +123,7 @@ export class CommandQueue {
   #send(command: ClientOperation, now: Milliseconds): void {
     command.list?.remove(command)
     const timeoutMs = this.#shedding.deadlineOf(command, now) - command.startedAt
-    command.flight = this.#window.add(command.length, timeoutMs, now)
+    command.flight = this.#window.add(command.length, command.isCheap, timeoutMs, now)
     this.#parts.send(command)
   }
 }

@@ -6,17 +6,23 @@
  * Each answer is a measurement: this much was in flight, and it took this long. The next limit is
  * the amount that would take the target time, plus a constant. As in FAST TCP, that constant makes
  * the limits of competing clients converge to equal shares.
+ *
+ * A command of unknown cost has the weight 1, and a small command of the store a fraction of that.
  */
 import type { Milliseconds } from '../raft/index.ts'
+import type { Backlog } from '../wire/index.ts'
 import type { ClientOptions } from './options.ts'
 
 /** The limits while the cost of the commands is unknown. */
-const initialCommands = 32
+const initialWeight = 32
 const initialBytes = 512 * 1024
 
 /** The constants that are added to each new limit. */
-const addedCommands = 1
+const addedWeight = 1
 const addedBytes = 16 * 1024
+
+/** A cheap command weighs at least this much, and 1 from the size of `addedBytes` on. */
+const weightMin = 1 / 32
 
 /** The target times, as fractions of the timeout: for the state machine, and for replication. */
 const applyShare = 0.1
@@ -43,27 +49,32 @@ const idleMs: Milliseconds = 1000
 
 /** A command in flight, and the state of the window when it was sent. */
 export interface Flight {
+  readonly weight: number
   readonly bytes: number
   readonly timeoutMs: Milliseconds
   readonly sentAt: Milliseconds
   /** These two include the command itself. */
-  readonly commandsInFlight: number
+  readonly weightInFlight: number
   readonly bytesInFlight: number
-  /** These two were measured at the last answer before this command was sent. */
+  /** These three were measured at the last answer before this command was sent. */
   readonly previousLatencyMs: Milliseconds
   readonly previousBacklogMs: Milliseconds
+  readonly previousOwnBacklogMs: Milliseconds
 }
 
 export class CongestionWindow {
   readonly #options: ClientOptions
   #commands = 0
+  #weight = 0
   #bytes = 0
-  #commandsMax = initialCommands
+  #weightMax = initialWeight
   #bytesMax = initialBytes
   #answeredAt: Milliseconds = Number.NEGATIVE_INFINITY
   #abandonedAt: Milliseconds = Number.NEGATIVE_INFINITY
   #backlogMs: Milliseconds = 0
-  /** When an answer last reported a backlog above the target. */
+  /** The part of the backlog that this client must react to. */
+  #ownBacklogMs: Milliseconds = 0
+  /** When an answer last reported that part above the target. */
   #congestedAt: Milliseconds = Number.NEGATIVE_INFINITY
   #latencyMs: Milliseconds = 0
   #expectedLatencyMs: Milliseconds = 0
@@ -74,9 +85,10 @@ export class CongestionWindow {
 
   /** Whether another command may be sent. A single command always may, whatever its size. */
   get isOpen(): boolean {
-    if (this.#commands === 0) return true
-    const commandsMax = Math.min(this.#commandsMax, this.#options.inFlightMax)
-    return this.#commands < commandsMax && this.#bytes < this.#bytesMax
+    const { inFlightMin = 1, inFlightMax } = this.#options
+    if (this.#commands >= inFlightMax) return false
+    if (this.#commands < inFlightMin) return true
+    return this.#weight < this.#weightMax && this.#bytes < this.#bytesMax
   }
 
   /** The time of the last answer to a command. */
@@ -86,7 +98,7 @@ export class CongestionWindow {
 
   /** The longest time for which earlier commands may keep a healthy leader from answering. */
   get longestWorkMs(): Milliseconds {
-    const earlierCommands = Math.min(this.#commands - 1, initialCommands)
+    const earlierCommands = Math.min(this.#commands - 1, initialWeight)
     return Math.max(backlogMargin * this.#backlogMs, earlierCommands * slowCommandMs)
   }
 
@@ -96,41 +108,49 @@ export class CongestionWindow {
   }
 
   /** Counts a command that is sent now. */
-  add(bytes: number, timeoutMs: Milliseconds, now: Milliseconds): Flight {
+  add(bytes: number, isCheap: boolean, timeoutMs: Milliseconds, now: Milliseconds): Flight {
     if (this.#commands === 0 && now >= Math.max(this.#answeredAt, this.#abandonedAt) + idleMs) {
-      this.#commandsMax = initialCommands
+      this.#weightMax = initialWeight
       this.#bytesMax = initialBytes
       this.#backlogMs = 0
+      this.#ownBacklogMs = 0
     }
+    const weight = isCheap ? Math.min(1, Math.max(weightMin, bytes / addedBytes)) : 1
     this.#commands += 1
+    this.#weight += weight
     this.#bytes += bytes
     return {
+      weight,
       bytes,
       timeoutMs,
       sentAt: now,
-      commandsInFlight: this.#commands,
+      weightInFlight: this.#weight,
       bytesInFlight: this.#bytes,
       previousLatencyMs: this.#latencyMs,
       previousBacklogMs: this.#backlogMs,
+      previousOwnBacklogMs: this.#ownBacklogMs,
     }
   }
 
-  /** Adjusts the limits to an answer. `backlogMs` is the server's wait for its state machine. */
-  measure(flight: Flight, backlogMs: Milliseconds, now: Milliseconds): void {
+  /** Adjusts the limits to an answer. */
+  measure(flight: Flight, { backlogMs, othersBacklogMs }: Backlog, now: Milliseconds): void {
+    const ownMs = backlogMs - othersBacklogMs
     this.#answeredAt = now
     // The log can be empty for a moment while many commands are on their way to it.
     this.#backlogMs = Math.max(backlogMs, Math.floor(flight.previousBacklogMs / 2))
+    this.#ownBacklogMs = Math.max(ownMs, Math.floor(flight.previousOwnBacklogMs / 2))
     this.#latencyMs = now - flight.sentAt
     this.#expectedLatencyMs = Math.min(this.#latencyMs, flight.previousLatencyMs)
     const replicationMs = Math.max(1, this.#latencyMs - backlogMs)
-    if (backlogMs > this.#applyTargetMs(flight)) this.#congestedAt = now
-    this.#commandsMax = this.#nextCommandsMax(flight, replicationMs)
+    if (ownMs > this.#applyTargetMs(flight)) this.#congestedAt = now
+    this.#weightMax = this.#nextWeightMax(flight, replicationMs)
     this.#bytesMax = this.#nextBytesMax(flight, replicationMs)
   }
 
   /** Stops counting a command that causes no more work: it was applied, or refused. */
   remove(flight: Flight): void {
     this.#commands -= 1
+    this.#weight -= flight.weight
     this.#bytes -= flight.bytes
   }
 
@@ -141,7 +161,7 @@ export class CongestionWindow {
   abandon(flight: Flight, now: Milliseconds): void {
     this.remove(flight)
     this.#abandonedAt = now
-    this.#commandsMax -= 1
+    this.#weightMax -= flight.weight
     this.#bytesMax -= flight.bytes
     // Otherwise each next command would also get too little time, and none would be measured. If
     // the last answer was prompt, the cause is more likely an outage, which can end at any moment.
@@ -154,14 +174,15 @@ export class CongestionWindow {
     return applyShare * Math.min(flight.timeoutMs, this.#options.timeoutMs)
   }
 
-  #nextCommandsMax(flight: Flight, replicationMs: Milliseconds): number {
-    const { commandsInFlight, sentAt } = flight
-    const factor = this.#backlogMs === 0 ? Infinity : this.#applyTargetMs(flight) / this.#backlogMs
-    const fitting = commandsInFlight * factor + addedCommands
+  #nextWeightMax(flight: Flight, replicationMs: Milliseconds): number {
+    const { weightInFlight, sentAt } = flight
+    const ownMs = this.#ownBacklogMs
+    const factor = ownMs === 0 ? Infinity : this.#applyTargetMs(flight) / ownMs
+    const fitting = weightInFlight * factor + addedWeight
     // Repeated commands are answered at once, also by a server that has just reported a backlog.
-    if (this.#congestedAt > sentAt) return Math.min(fitting, commandsInFlight + addedCommands)
+    if (this.#congestedAt > sentAt) return Math.min(fitting, weightInFlight + addedWeight)
     const growth = replicationMs <= shortRoundTripMs ? slowGrowth : fastGrowth
-    return Math.min(fitting, Math.max(initialCommands, growth * commandsInFlight, this.#commands))
+    return Math.min(fitting, Math.max(initialWeight, growth * weightInFlight, this.#weight))
   }
 
   #nextBytesMax(flight: Flight, replicationMs: Milliseconds): number {

@@ -102,6 +102,8 @@ export class ClientOperation extends Timer {
   wasSentAsLowest = false
   /** True for a command that does not wait for the congestion window. */
   isUrgent = false
+  /** True for a command whose cost is known to follow from its size. */
+  isCheap = false
   /** True for a command whose caller may abort it before its deadline. */
   hasSignal = false
   /** The command's place in the congestion window; null while it has none. */

@@ -38,6 +38,11 @@ export interface ClientOptions {
    */
   readonly inFlightMax: number
   /**
+   * Number of commands that may be in flight, whatever their cost and size. Default: 1. A higher
+   * value saves round trips in a burst, but a burst of slow or large commands can then cost locks.
+   */
+  readonly inFlightMin?: number
+  /**
    * Number of pending operations, sent or waiting. Further ones fail with `OVERLOADED`. Default:
    * 65,536.
    */
@@ -75,6 +80,7 @@ export const defaultClientOptions: ClientOptions = {
   backoffFirstMs: 25,
   backoffMostMs: 500,
   inFlightMax: 1024,
+  inFlightMin: 1,
   outstandingMax: 65_536,
   outstandingBytesMax: 64 * 1024 * 1024,
   requestBytesMax: 1024 * 1024,
@@ -92,6 +98,7 @@ export const learnedServersMax = 16
 /** The options that must be integers. All other options are durations. */
 const integerOptions: ReadonlySet<string> = new Set([
   'inFlightMax',
+  'inFlightMin',
   'outstandingMax',
   'outstandingBytesMax',
   'requestBytesMax',

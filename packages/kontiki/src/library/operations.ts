@@ -5,6 +5,7 @@ import type { Codec } from '../state-machine/index.ts'
 import { BoundDecoder } from './async-context.ts'
 
 export {
+  asCheap,
   type ByteClient,
   bytesCodecs,
   type CallSettings,
@@ -15,6 +16,7 @@ export {
   codecsOf,
   encodeValue,
   type GivenCodecs,
+  isMarkedCheap,
   type OperationSettings,
   type OperationsCore,
   operationOptions,

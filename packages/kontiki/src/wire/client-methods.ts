@@ -87,6 +87,8 @@ export const clientMethods = {
       index: 'number',
       /** How long committed entries wait for the server's state machine; 0 for a short time. */
       backlogMs: 'number',
+      /** The part of `backlogMs` that this client may ignore, because others have caused it. */
+      othersBacklogMs: 'number',
     },
   },
   /** A query that does not change the state. */
@@ -250,7 +252,7 @@ export type RequestFields<M extends ClientMethod> = M extends 'status'
 
 /** The fields of a response that contain the result. */
 export type ResultFields<M extends ClientMethod> = M extends 'command'
-  ? Omit<ResponseFields<M>, 'backlogMs'>
+  ? Omit<ResponseFields<M>, keyof Backlog>
   : ResponseFields<M>
 
 type ResponseFields<M extends ClientMethod> = ValuesOf<MethodRow<M>['response']>
@@ -322,16 +324,31 @@ export function clientResponse(
   leaderHint: LeaderHint | null = null,
   message = '',
 ): ResponseOf<'command'> {
-  const kind = 'clientResponse'
-  return { kind, requestId, status, message, leaderHint, response, index, backlogMs: 0 }
+  return {
+    kind: 'clientResponse',
+    requestId,
+    status,
+    message,
+    leaderHint,
+    response,
+    index,
+    backlogMs: 0,
+    othersBacklogMs: 0,
+  }
 }
 
-/** Sets `backlogMs` in the response to a command. */
+/** What the response to a command reports about the wait for the state machine. */
+export type Backlog = Pick<ResponseFields<'command'>, 'backlogMs' | 'othersBacklogMs'>
+
+export const noBacklog: Backlog = { backlogMs: 0, othersBacklogMs: 0 }
+
+/** Sets the backlog in the response to a command. */
 export function withBacklog(
   response: ClientResponseMessage,
-  backlogMs: number,
+  { backlogMs, othersBacklogMs }: Backlog,
 ): ClientResponseMessage {
-  return backlogMs > 0 && response.kind === 'clientResponse' ? { ...response, backlogMs } : response
+  if (backlogMs + othersBacklogMs === 0 || response.kind !== 'clientResponse') return response
+  return { ...response, backlogMs, othersBacklogMs }
 }
 
 export function clientQueryRequest(

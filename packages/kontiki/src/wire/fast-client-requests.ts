@@ -7,12 +7,14 @@
 import { broken } from '../base/assert.ts'
 import { bytesEqual, noBytes, utf8Decode, utf8Encode } from '../base/bytes.ts'
 import {
+  type Backlog,
   type ClientMessage,
   type Consistency,
   clientQueryRequest,
   clientQueryResponse,
   clientRequest,
   clientResponse,
+  noBacklog,
   withBacklog,
 } from './client-methods.ts'
 import { bytesLength, FieldReader, FieldWriter, numberLength, varintLength } from './fast-fields.ts'
@@ -42,6 +44,7 @@ const varintTag3 = varintTagOf(3)
 const varintTag4 = varintTagOf(4)
 const varintTag6 = varintTagOf(6)
 const varintTag7 = varintTagOf(7)
+const varintTag8 = varintTagOf(8)
 const bytesTag3 = bytesTagOf(3)
 const bytesTag5 = bytesTagOf(5)
 const bytesTag6 = bytesTagOf(6)
@@ -93,20 +96,22 @@ export function encodeCommon(message: ClientMessage): Uint8Array | null {
     case 'clientQueryResponse': {
       const { requestId, status, response, index } = message
       if (status !== 'ok' || message.message !== '' || message.leaderHint !== null) return null
-      const backlogMs = message.kind === 'clientResponse' ? message.backlogMs : 0
+      const { backlogMs, othersBacklogMs } = message.kind === 'clientResponse' ? message : noBacklog
       beginMessage(
         tags[message.kind],
         numberLength(requestId) +
           numberLength(statusOk) +
           bytesLength(response) +
           numberLength(index) +
-          numberLength(backlogMs),
+          numberLength(backlogMs) +
+          numberLength(othersBacklogMs),
       )
       writer.number(varintTag1, requestId)
       writer.number(varintTag2, statusOk)
       writer.bytes(bytesTag5, response)
       writer.number(varintTag6, index)
       writer.number(varintTag7, backlogMs)
+      writer.number(varintTag8, othersBacklogMs)
       return finishMessage()
     }
     default:
@@ -198,10 +203,14 @@ function decodeFields(tag: number, keeps: 'views' | 'copies'): ClientMessage | n
       const response = reader.copy(reader.bytes(bytesTag5))
       const index = reader.number(varintTag6)
       return tag === tags.clientResponse
-        ? withBacklog(clientResponse(requestId, 'ok', response, index), reader.number(varintTag7))
+        ? withBacklog(clientResponse(requestId, 'ok', response, index), readBacklog())
         : clientQueryResponse(requestId, 'ok', response, index)
     }
     default:
       return null
   }
+}
+
+function readBacklog(): Backlog {
+  return { backlogMs: reader.number(varintTag7), othersBacklogMs: reader.number(varintTag8) }
 }

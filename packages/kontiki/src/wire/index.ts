@@ -36,11 +36,13 @@ export type {
   Status,
 } from './client-methods.ts'
 export {
+  type Backlog,
   clientMethods,
   clientQueryRequest,
   clientQueryResponse,
   clientRequest,
   clientResponse,
+  noBacklog,
   withBacklog,
 } from './client-methods.ts'
 export type { DigestReport, StateReport } from './envelope.ts'

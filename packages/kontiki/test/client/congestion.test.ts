@@ -5,15 +5,15 @@ import { FakeCluster } from './fake-cluster.ts'
 import { type FakeServer, type Pending, World } from './world.ts'
 
 /** Returns a client with a session, whose leader reports `backlogMs` in each response. */
-function setUp(backlogMs = 0) {
+function setUp(backlogMs = 0, othersBacklogMs = 0, inFlightMin = 1) {
   const world = new World()
   const cluster = new FakeCluster(world, ['a:1'])
   const leader = cluster.leader as FakeServer
   const usual = leader.handle
   leader.handle = (request, respond) => {
-    usual(request, (response) => respond(withBacklog(response, backlogMs)))
+    usual(request, (response) => respond(withBacklog(response, { backlogMs, othersBacklogMs })))
   }
-  const client = world.client(['a:1'])
+  const client = world.client(['a:1'], { inFlightMin })
   const settle = (calls: Pending[]) => {
     world.runUntil(() => calls.every(({ result }) => result !== null))
     return calls.flatMap(({ result }) => result?.error ?? [])
@@ -36,6 +36,22 @@ test.each([
   burst(100, 'x'.repeat(bytes))
   world.run(100)
   expect(sent()).toBe(expected)
+})
+
+test('the backlog of other clients does not shrink the window', () => {
+  const { world, cluster, burst, sent } = setUp(800, 799)
+  cluster.answers = () => false
+  burst(100)
+  world.run(100)
+  expect(sent()).toBe(32)
+})
+
+test('inFlightMin overrides the limits of the number and of the bytes', () => {
+  const { world, cluster, burst, sent } = setUp(800, 0, 70)
+  cluster.answers = () => false
+  burst(100, 'x'.repeat(10_000))
+  world.run(100)
+  expect(sent()).toBe(70)
 })
 
 test('a burst of cheap commands takes few round trips, and the window shrinks when idle', () => {

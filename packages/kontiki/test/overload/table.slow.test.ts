@@ -185,6 +185,54 @@ test("one instance's flood leaves room for the calls of the others", async () =>
   expect(puts).toBeGreaterThan(10)
 })
 
+/** Keeps four commands of 200 ms in flight, as a backfill does. */
+async function backfill({ world }: LoadedCluster, instance: Instance): Promise<void> {
+  const end = world.now + 2 * burstMs
+  const loop = async () => {
+    while (world.now < end) await command(200)(instance, -1)
+  }
+  await Promise.all(Array.from({ length: 4 }, loop))
+}
+
+const increment = (instance: Instance, id: number) => instance.increment(`count/${id}`)
+
+test.each([
+  ['increments', 'another', increment],
+  ['fast commands', 'another', command(0.2)],
+  ['increments', 'the same', increment],
+])('%s succeed beside a backfill of %s client', async (_name, whose, call) => {
+  const load = await startLoad({ call, callers: clients(1) })
+  const busy = whose === 'another' ? load.cluster.connect() : (load.instances[0] as Instance)
+  await Promise.all([backfill(load.cluster, busy), load.arrive(50, 2 * burstMs)])
+  expect(failuresOf(await load.results())).toEqual([])
+})
+
+test('slow commands that follow increments beside a backfill cost no lock', async () => {
+  let call: Bottleneck['call'] = increment
+  const load = await startLoad({ call: (...given) => call(...given), callers: clients(1) })
+  const busy = backfill(load.cluster, load.cluster.connect())
+  await load.arrive(50, timeoutMs)
+  call = command(50)
+  for (let left = 300; left > 0; left--) load.begin()
+  await busy
+  expect(load.lostLocks()).toBe(0)
+})
+
+test.each<[string, Bottleneck['call']]>([
+  ['increments', increment],
+  ['puts with a signal each', (one, id) => one.put(`${id}`, id, { signal: AbortSignal.any([]) })],
+  ['deletions', (one, id) => one.delete(`${id}`)],
+])('a burst of %s does not wait for the first answers', async (_name, call) => {
+  const syncMs = 40
+  const load = await startLoad({ call, callers: clients(1) })
+  await call(load.instances[0] as Instance, -1)
+  for (const { host } of load.cluster.members) host.disk.syncMs = () => syncMs
+  for (let left = 1000; left > 0; left--) load.begin()
+  const calls = await load.results()
+  expect(failuresOf(calls)).toEqual([])
+  expect(Math.max(...calls.map(({ startMs, endMs }) => endMs - startMs))).toBeLessThan(3 * syncMs)
+})
+
 test('callers that give up through a signal get useful work too', async () => {
   const call = (instance: Instance, id: number) => {
     const caller = new AbortController()

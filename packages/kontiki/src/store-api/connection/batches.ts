@@ -3,14 +3,21 @@
  * more than a small change itself. docs/decisions/0017-puts-share-a-log-entry.md has the reasons.
  */
 import { defineLimit } from '../../base/limits.ts'
-import { type ProposeSettings, pick, proposeOptions } from '../../library/index.ts'
+import {
+  asCheap,
+  isMarkedCheap,
+  type ProposeSettings,
+  pick,
+  proposeOptions,
+} from '../../library/index.ts'
 
 /** Consecutive calls of one kind that have the same settings. */
 export abstract class Batch {
   readonly settings: ProposeSettings
 
   constructor(settings: ProposeSettings) {
-    this.settings = pick(settings, proposeOptions)
+    const known = pick(settings, proposeOptions)
+    this.settings = isMarkedCheap(settings) ? asCheap(known) : known
   }
 
   abstract send(): void
