@@ -3,7 +3,7 @@ import { expect, test } from 'vitest'
 import { type Fields, ours } from '../../../test/harness/reflection.ts'
 import { commandsOf, type TestServer, threeServers, type World } from './world.ts'
 
-const status = { ok: 1, notLeader: 2, sessionExpired: 3 }
+const status = { ok: 1, notLeader: 2, sessionExpired: 3, badRequest: 8 }
 
 const registerClient = { RegisterClientRequest: {} }
 
@@ -77,4 +77,12 @@ test.each([
   leader.server.resume()
   world.run(1000)
   for (const server of world.inhabitants.values()) expect(server.lines).toEqual([line])
+})
+
+test('a command with the number 0, or a number but no client, is refused with a reason', () => {
+  const { world, leader, clientId } = withSession()
+  const requests = [clientRequest(clientId, 0, 'x'), clientRequest(0, 1, 'x')]
+  const refusal = { Status: status.badRequest, Message: expect.stringContaining('from 1 up') }
+  expect(call(world, leader, ...requests)).toMatchObject([refusal, refusal])
+  expect(commandsOf(leader)).toEqual([])
 })

@@ -248,10 +248,9 @@ export function clientContradictionIn(message: ClientMessage): ClientContradicti
 
 function contradictionInCommand(message: RequestOf<'command'>): ClientContradiction | null {
   const { clientId, sequenceNum, lowestUnanswered } = message
-  const fits =
-    clientId === 0
-      ? sequenceNum === 0 && lowestUnanswered === 0
-      : lowestUnanswered >= 1 && lowestUnanswered <= sequenceNum
+  // Any arguments of Figure 6.1 get an answer, if only a refusal.
+  if (lowestUnanswered === sequenceNum) return null
+  const fits = clientId !== 0 && lowestUnanswered >= 1 && lowestUnanswered < sequenceNum
   return fits ? null : 'sessionContradiction'
 }
 

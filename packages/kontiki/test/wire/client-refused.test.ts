@@ -42,11 +42,6 @@ describe('a message that contradicts itself', () => {
     ['a lowest above its own number', 'sessionContradiction', command({ LowestUnanswered: 5 })],
     ['numbers without a session', 'sessionContradiction', command({ ClientId: 0 })],
     [
-      'a number without a session',
-      'sessionContradiction',
-      command({ ClientId: 0, LowestUnanswered: 0 }),
-    ],
-    [
       'a keep-alive without a session',
       'sessionContradiction',
       { KeepAliveRequest: { RequestId: 1 } },
