@@ -12,6 +12,8 @@ export const machineRecipes: WeakMap<object, () => MachineRecipe> = new WeakMap(
 export type OfferingThread = Pick<MemberThread, 'call' | 'initial' | 'isClosed'>
 
 export interface ThreadedMember extends DiskMember {
+  /** The name of the state machine in a store whose member runs elsewhere. */
+  readonly machineName?: string
   /** Only in the member's thread: offers functions and plain data to the main thread. */
   readonly offer?: (calls: ThreadCalls, initial: unknown) => void
   /** Calls back with that offer once this process runs the member in a thread. */
