@@ -235,6 +235,12 @@ export const processWarnings: Advice = {
     all members are up and run release 0.7 or later. Finish the upgrade, and start all members.`,
   KONTIKI_FULL_TEXT_ROWID: `In a transaction, last_insert_rowid() is 0 after a write to an FTS3 or
     FTS4 index. Use the lastInsertRowid of the result, RETURNING, or FTS5.`,
+  KONTIKI_HIDDEN_SQL: `A comment in a migration hides the SQL after it, because its line ends with
+    CR alone. Use LF. If a database has already run that migration, keep its text, and add a
+    migration with the hidden SQL.`,
+  KONTIKI_INTERNAL_KEYS_DELETED: `The program deletes a prefix that includes the keys of tasks,
+    queues or channels, such as the empty prefix. Give your own keys a longer prefix, and delete
+    only that.`,
   KONTIKI_READ_DURING_COMMIT: `The program has first read changes or lastInsertRowid during a
     commit, and has received an outdated value. Read it before or after the commit.`,
   KONTIKI_RESTRICTED_DEFINITION: `Some statements that use a new view, default or trigger will be
