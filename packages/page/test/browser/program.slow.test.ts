@@ -94,6 +94,17 @@ test('a database is listed, and its prompt reads but does not write', async () =
   await page.waitForSelector('.sql >> text=1 row')
 })
 
+test('the holder of the write lock is shown with its waiting calls', async () => {
+  const { store, page } = await open('machines')
+  const tx = await store.machines.db.begin({ exclusive: markup })
+  const waiting = store.machines.db.transaction(() => {})
+  await page.waitForSelector('.findings >> text=has held the write lock of db')
+  const cell = await page.textContent('[data-title="Write lock"]:has-text("1 call waits")')
+  expect(cell).toContain(`${store.server.id}, for `)
+  expect(cell).toContain(markup)
+  await Promise.all([tx.rollback(), waiting])
+})
+
 test('the plots have axes, and a member without a port says so', async () => {
   const { page } = await open('overview')
   await page.waitForSelector('.plot:has-text("Size") strong:has-text("B")')

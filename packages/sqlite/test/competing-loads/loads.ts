@@ -65,6 +65,8 @@ const calls = {
 
 export type Kind = keyof typeof calls
 
+export const kinds = Object.keys(calls) as Kind[]
+
 /**
  * Calls per second, which arrive at random times and instances, whether or not earlier ones have
  * ended. With `loop`, each instance makes its next call when its previous call has ended.
@@ -73,6 +75,7 @@ export type Arrivals = number | 'loop'
 
 export interface Figures {
   readonly perSecond: number
+  readonly medianMs: number
   readonly p99Ms: number
 }
 
@@ -82,12 +85,19 @@ export async function warmUp(service: Service, kind: Kind): Promise<void> {
 }
 
 /** Runs a load, and waits for all of its calls. Rejects if one of them fails. */
-export async function measure(
+export async function measure(...load: Parameters<typeof runLoad>): Promise<Figures> {
+  const { failures, ...figures } = await runLoad(...load)
+  expect(failures, `the failures of ${load[1]}`).toEqual([])
+  return figures
+}
+
+/** Like `measure`, but returns the errors of the failed calls. */
+export async function runLoad(
   service: Service,
   kind: Kind,
   arrivals: Arrivals,
   forMs: number,
-): Promise<Figures> {
+): Promise<Figures & { readonly failures: readonly unknown[] }> {
   const { instances, now } = service
   const endsAt = now() + forMs
   const latenciesMs: number[] = []
@@ -112,8 +122,8 @@ export async function measure(
     }
   }
   await Promise.all(running)
-  expect(failures, `the failures of ${kind}`).toEqual([])
   latenciesMs.sort((a, b) => a - b)
   const p99Ms = latenciesMs[Math.floor(0.99 * latenciesMs.length)] ?? Infinity
-  return { perSecond: (1000 * endedInTime) / forMs, p99Ms }
+  const medianMs = latenciesMs[latenciesMs.length >> 1] ?? Infinity
+  return { perSecond: (1000 * endedInTime) / forMs, medianMs, p99Ms, failures }
 }

@@ -1,11 +1,12 @@
 /** The instances of a service in simulated time. Each embeds a member, 2 ms from the others. */
 import { defineMachine, jsonCodec } from 'kontiki'
 import { Random } from 'kontiki/internal/base/random.js'
+import type { GivenSnapshotOptions } from 'kontiki/internal/replica'
 import { firstQuotaBytes, type StoreMachine } from 'kontiki/internal/store'
 import { Store, type WithMachines } from 'kontiki/internal/store-api'
 import { onTestFinished } from 'vitest'
 import { Cluster } from '../../../testing/src/cluster.ts'
-import type { RunningHost } from '../../../testing/src/sim/index.ts'
+import type { RunningHost, TestCluster } from '../../../testing/src/sim/index.ts'
 import { EmbeddedServer, SimulatedMember } from '../../../testing/src/simulated-member.ts'
 import { StoreSimulation } from '../../../testing/src/store-cluster.ts'
 import { defineDatabase } from '../../src/index.ts'
@@ -33,26 +34,35 @@ export type Instance = Store<number> & WithMachines<typeof machines>
 
 export interface Service {
   readonly instances: readonly Instance[]
+  readonly cluster: Pick<
+    Cluster<never, never, never, never>,
+    'leader' | 'serverIds' | 'status' | 'pause' | 'resume' | 'until' | 'close'
+  >
+  readonly world: TestCluster
   readonly random: Random
   now(): number
   sleep(ms: number): Promise<void>
 }
 
-export async function openService(size: number): Promise<Service> {
+export async function openService(
+  size: number,
+  snapshots?: GivenSnapshotOptions,
+): Promise<Service> {
   const seed = process.env.SEED ?? 1
   const simulation = new StoreSimulation({
     store: true,
     seed,
     machines,
     snapshotEveryEntries: Infinity,
+    ...(snapshots && { snapshots }),
   })
   const cluster = new Cluster(size, simulation.clusterSettings)
   onTestFinished(() => cluster.close())
   cluster.supply(simulation.stamps)
-  const instances = cluster.extend(
+  const { instances, world } = cluster.extend(
     (world, time) => {
       Object.assign(world.connections.options, { delayMs: () => delayMs })
-      return world.servers.map((server) => {
+      const instances = world.servers.map((server) => {
         const program = new EmbeddedServer(world, time, server.running as RunningHost)
         const machine = cluster.machine(server.id) as unknown as StoreMachine
         const member = new SimulatedMember(program, machine, limits)
@@ -60,6 +70,7 @@ export async function openService(size: number): Promise<Service> {
         const store = new Store(member, jsonCodec<number>())
         return program.addMachines(store, member.bytes, machines, timeoutMs, member)
       })
+      return { instances, world }
     },
     () => {},
   )
@@ -68,6 +79,8 @@ export async function openService(size: number): Promise<Service> {
   for (const instance of instances) await instance.machines.db.ready()
   return {
     instances,
+    cluster,
+    world,
     random: new Random(seed),
     now: () => cluster.nowMs,
     sleep: (ms) => cluster.run(ms),
