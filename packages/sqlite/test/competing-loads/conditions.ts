@@ -1,5 +1,5 @@
 /** The ways in which one follower can be slow or busy. Each lasts until the test ends. */
-import { onTestFinished } from 'vitest'
+import { assert, onTestFinished } from 'vitest'
 import { DatabaseFile } from '../../src/member/database-file.ts'
 import type { Instance, Service } from './service.ts'
 
@@ -45,7 +45,8 @@ export const conditions = {
     delayFiles('apply', (member) => (member === id ? sleep(500).catch(() => {}) : null))
   },
   'slow to sync'({ world }, { id }) {
-    const { disk } = world.server(id)
+    const disk = world.server(id)?.disk
+    assert(disk)
     disk.options = { ...disk.options, syncMinMs: 150 }
   },
   'behind a slow link'({ world, cluster }, { id }) {
@@ -100,7 +101,7 @@ async function trimLogWithout(service: Service, { id, instance }: Follower): Pro
   while (Number(cluster.status(leader)?.firstLogIndex) < lastIndex + 20) {
     world.connections.break((...hosts) => hosts.includes(id))
     await writer.machines.db.run("INSERT INTO visits (page) VALUES ('/')")
-    world.server(leader).running?.host.member.replica?.takeSnapshot()
+    world.server(leader)?.running?.host.member.replica?.takeSnapshot()
     await service.sleep(10)
   }
   cluster.resume(id)

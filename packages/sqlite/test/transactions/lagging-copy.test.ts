@@ -26,7 +26,7 @@ async function open() {
   return { leader, follower, clock: leader.clock, db, catchUp, localSteps }
 }
 
-test('a transaction begins on the leader, and returns to the copy once that is current', async () => {
+test('a transaction begins on the leader, and returns to a current copy', async () => {
   const { db, catchUp, localSteps } = await open()
   const tx = await db.begin()
   await tx.run(insert, ['own'])
