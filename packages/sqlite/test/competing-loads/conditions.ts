@@ -47,7 +47,7 @@ export const conditions = {
   'slow to sync'({ world }, { id }) {
     const disk = world.server(id)?.disk
     assert(disk)
-    disk.options = { ...disk.options, syncMinMs: 150 }
+    Object.assign(disk, { options: { ...disk.options, syncMinMs: 150 } })
   },
   'behind a slow link'({ world, cluster }, { id }) {
     for (const other of cluster.serverIds.filter((one) => one !== id)) {
