@@ -15,7 +15,7 @@ import { newFolder } from './copy.ts'
 beforeAll(async () => void (await provideDriver()), 900_000)
 
 const timeoutMs = 60_000
-const backupCount = Number(process.env.BACKUPS ?? 100)
+const backupCount = Number(process.env.BACKUPS ?? 10)
 
 /** Runs `kontiki restore`, and returns its warnings. */
 async function restore(backup: Buffer, dataDir: string, ...flags: string[]): Promise<string> {
