@@ -1,6 +1,7 @@
 /** Release 0.6.0 has a wrong `changes()`. Only a program that uses it loses its rollback. */
 import { join } from 'node:path'
 import * as current from '@kontiki/sqlite'
+import * as kontiki from 'kontiki'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { newFolder } from '../../packages/sqlite/test/copy.ts'
 import { provideDriver } from '../../scripts/sqlite/driver.ts'
@@ -101,4 +102,16 @@ test.each(['an upgraded', 'a new'])('%s cluster without changes() rolls back', a
     }
   }
   await expectOnAll('SELECT count(*) FROM changes', [[12]])
+})
+
+test('a new store with a database rolls back', async () => {
+  const dataDir = newFolder()
+  const orders: unknown[] = []
+  for (const release of [{ kontiki, sqlite: current }, await loadRelease('0.6.0')]) {
+    const machines = { db: release.sqlite.defineDatabase({ migrations: [schema] }) }
+    await using store = await release.kontiki.openStore({ dataDir, machines, timeoutMs: 60_000 })
+    const { lastInsertRowid } = await store.machines.db.run('INSERT INTO orders DEFAULT VALUES')
+    orders.push(lastInsertRowid)
+  }
+  expect(orders).toEqual([1, 2])
 })
