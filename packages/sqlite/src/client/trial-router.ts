@@ -2,12 +2,20 @@
  * Sends the statements of one transaction to its member's copy, or to the leader while that copy is
  * behind or busy. A server that lacks the earlier statements asks the transaction for them.
  */
-import type { OperationSettings } from 'kontiki'
+import type { KontikiError, OperationSettings } from 'kontiki'
 import { Deadline } from 'kontiki/internal/library'
 import type { TrialRequest } from '../engine/requests.ts'
 import { repeat } from '../engine/runtime.ts'
 import { type CopyLag, stallCheckMs } from './copy-lag.ts'
-import { ask, latestIndex, type OwnRequests, type Route } from './route.ts'
+import {
+  ask,
+  latestIndex,
+  needsLegacyFormat,
+  type OwnRequests,
+  type Route,
+  startDeadline,
+  waitForIndex,
+} from './route.ts'
 
 /** The share of a statement's timeout that a return to the copy may spend on earlier statements. */
 const replayShareMax = 0.25
@@ -18,7 +26,12 @@ export class TrialRouter {
   /** The index that the copy must have applied before it runs a statement. */
   #index: number
   #usesLeader = false
+  /** Whether the leader has refused a request that only the copy can answer. */
+  #needsCopy = false
+  /** The number of requests to the leader, and their total time. */
+  #leaderRequests = 0
   #leaderMs = 0
+  #roundTripMs: number | null = null
 
   constructor(route: Route, lag: CopyLag, index: number) {
     this.#route = route
@@ -28,7 +41,11 @@ export class TrialRouter {
 
   /** Makes the next statements see all writes that have been completed. */
   async requireLatest(limits: OperationSettings): Promise<void> {
-    if (this.#route.copy?.requests) this.#index = await latestIndex(this.#route, limits)
+    const route = this.#route
+    if (!route.copy?.requests) return
+    const sentAt = route.runtime.now()
+    this.#index = await latestIndex(route, limits)
+    this.#roundTripMs = route.runtime.now() - sentAt
   }
 
   readonly send = async (request: TrialRequest, limits: OperationSettings): Promise<unknown> => {
@@ -37,7 +54,13 @@ export class TrialRouter {
     this.#usesLeader = own === null
     if (own !== null) return this.#runInCopy(own, request)
     const sentAt = route.runtime.now()
-    const answer = await ask(route, request, limits)
+    const answer = await ask(route, request, limits).catch((error: KontikiError) => {
+      if (!needsLegacyFormat(error) || !route.copy?.requests) throw error
+      // For example, the result is too large for the network.
+      this.#needsCopy = true
+      return ['again', request.place]
+    })
+    this.#leaderRequests += 1
     this.#leaderMs += route.runtime.now() - sentAt
     return answer
   }
@@ -47,12 +70,14 @@ export class TrialRouter {
     { signal }: OperationSettings,
   ): Promise<OwnRequests | null> {
     const route = this.#route
+    if (this.#needsCopy) return this.#waitForCopy({ timeoutMs, signal })
     const own = route.copy?.requests
     if (!own || own.isBusyFollower()) return null
     if (this.#usesLeader) {
-      if (own.index() < this.#index || this.#leaderMs > replayShareMax * timeoutMs) return null
+      if (own.index() < this.#index || this.#isReplaySlow(timeoutMs)) return null
       // The leader's results can include a write that has gone ahead without the lock.
       await this.requireLatest({ timeoutMs, signal })
+      if (this.#isReplaySlow(timeoutMs)) return null
     }
     let isCurrent = this.#lag.catchesUp(this.#index)
     if (typeof isCurrent !== 'boolean') {
@@ -63,10 +88,23 @@ export class TrialRouter {
     return isCurrent ? (route.copy?.requests ?? null) : null
   }
 
+  async #waitForCopy(limits: OperationSettings): Promise<OwnRequests | null> {
+    const deadline = startDeadline(this.#route, limits)
+    if (this.#usesLeader) await this.requireLatest(limits)
+    await waitForIndex(this.#route, this.#index, deadline)
+    return this.#route.copy?.requests ?? null
+  }
+
+  /** Whether the leader's statements are known to be slow, apart from their round trips. */
+  #isReplaySlow(timeoutMs: number): boolean {
+    if (this.#roundTripMs === null) return false
+    return this.#leaderMs - this.#leaderRequests * this.#roundTripMs > replayShareMax * timeoutMs
+  }
+
   /** Ends a trial that cannot get the file, so that the transaction sends its request again. */
   #runInCopy(own: OwnRequests, request: TrialRequest): Promise<unknown> {
     const hasFile = request.place === 'copy' || (request.kind === 'step' && request.from > 0)
-    if (hasFile) return own.answer(request)
+    if (hasFile || this.#needsCopy) return own.answer(request)
     const stopChecking = repeat(this.#route.runtime, stallCheckMs, () => {
       if (own.isBusyFollower()) own.answer({ kind: 'end', ticket: request.ticket }).catch(() => {})
     })

@@ -1,4 +1,5 @@
 /** The holder of the write lock does not wait for its member's copy of the database. */
+import { KontikiError } from 'kontiki'
 import { beforeEach, expect, test, vi } from 'vitest'
 import { leaveLockQueue } from '../../src/client/closing.ts'
 import { Database } from '../../src/client/database.ts'
@@ -55,6 +56,37 @@ test('a transaction does not repeat a slow statement in order to return', async 
   await catchUp()
   await tx.get(all)
   expect(localSteps()).toBe(0)
+})
+
+test('a transaction returns to its copy after many round trips to the leader', async () => {
+  const { leader, follower, clock, catchUp } = await open()
+  const query = (bytes: Uint8Array) => clock.sleep(100).then(() => leader.route.query(bytes))
+  await using tx = await leader
+    .connect({ copy: follower.asOwnCopy(), query })
+    .begin({ timeoutMs: 1000 })
+  for (let i = 0; i < 10; i++) await tx.run(insert, ['own'])
+  await catchUp()
+  await tx.get(all)
+  expect(await clock.timeOf(tx.get(all))).toBe(0)
+})
+
+test('a result that is too large for the network waits for the copy', async () => {
+  const { leader, follower, clock, catchUp } = await open()
+  const query = async (bytes: Uint8Array) => {
+    const response = await leader.route.query(bytes)
+    if (response.length > 1000) throw new KontikiError('TOO_LARGE', 'notApplied', 'too large')
+    return response
+  }
+  const readLarge = (db: Database) =>
+    db.transaction(async (tx) => {
+      await tx.run(insert, ['own'])
+      return await tx.all('SELECT zeroblob(1000) FROM t')
+    })
+  await expect(readLarge(leader.connect({ query }))).rejects.toThrow('too large')
+  const reading = readLarge(leader.connect({ copy: follower.asOwnCopy(), query }))
+  const [rows] = await Promise.all([reading, clock.sleep(300).then(() => catchUp())])
+  expect(rows).toHaveLength(2)
+  expect(await leader.db.get(all)).toEqual({ texts: 'new,own' })
 })
 
 test('a transaction uses the leader while its own file is being synced', async () => {
