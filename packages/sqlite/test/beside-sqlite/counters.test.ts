@@ -46,6 +46,17 @@ test('the source code of a procedure shows its use', () => {
   expect(usedBy(encode(['call', 'method', null, []]), 'command')).toEqual(['method@1'])
 })
 
+test.each([
+  ["tx.run('SELECT 1', [new Changes(), changes(), 'a'])", false],
+  ['// Avoid `changes()`.\n/* Also "changes()". */', false],
+  ["// Don't count twice.\ntx.get('SELECT \\'//\\', changes()')", true],
+  ['tx.get(`SELECT\nchanges()`)', true],
+])('whether the procedure %j ends the rollback: %s', (source, ends) => {
+  const run = Object.assign(() => {}, { toString: () => source })
+  const { usedBy } = featureUseOf({ run: { 1: run } })
+  expect(usedBy(encode(['call', 'run', null, []]), 'command').includes(revision4)).toBe(ends)
+})
+
 test('entries and trials keep their results until the feature is active', async () => {
   const copy = withoutFeature()
   await copy.write(...tables)
