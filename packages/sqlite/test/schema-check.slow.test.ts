@@ -312,3 +312,8 @@ test('a new migration is refused if a comment hides its lines, which end with CR
   await existing.propose(['migrate', 1, hidden])
   await existing.db.ready()
 })
+
+test('a migration runs although its comment contains a CR', async () => {
+  const copy = new Copy({ migrations: ['-- A pasted\rnote\nCREATE TABLE seats (x)'] })
+  expect(await copy.rows('SELECT * FROM seats')).toEqual([])
+})

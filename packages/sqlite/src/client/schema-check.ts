@@ -83,8 +83,9 @@ function checkLineEnds(migrations: readonly string[], done: number): void {
     const problem =
       `migration ${i + 1}: a -- comment hides SQL, because its line ends with CR alone; ` +
       'use LF, or add a migration with that SQL if a database has already run this one'
-    // A later migration may make up for this one, whose text can then no longer change.
-    if (i < migrations.length - 1) warnOnce('KONTIKI_HIDDEN_SQL', problem)
+    // The text of a migration cannot change once a working program has run it.
+    const mayWork = i < migrations.length - 1 || tokensOf(script).length > 0
+    if (mayWork) warnOnce('KONTIKI_HIDDEN_SQL', problem)
     else throw new SqlError('BAD_INPUT', problem)
   }
 }
