@@ -108,6 +108,20 @@ test.each([
   expect(await runAt(8, '0 3 * * *')).toEqual(runs)
 })
 
+// Day 0 is Thursday, 1 January 1970.
+test.each([
+  ['0 0 20 * *', '0 0 1 * *', 19, 40, [31]],
+  ['0 0 20 * *', '0 0 28 * *', 19, 40, []],
+  ['0 0 * * 5', '0 0 * * 1', 1, 5, [4]],
+  ['0 0 * * 1', '0 0 * * 3', 4, 7, []],
+  ['0 0 * * 0', '0 0 * * 1', 3, 5, []],
+])('a move from %s to %s keeps one run per period', async (from, to, lastDay, deployDay, days) => {
+  const { runAt } = openService()
+  await runAt(24 * lastDay - 1, from)
+  expect(await runAt(24 * lastDay, from)).toHaveLength(1)
+  expect(await runAt(24 * deployDay, to)).toEqual(days.map((day) => 24 * day))
+})
+
 test('an invalid stored schedule does not stop the task', async () => {
   const { runAt, operator } = await openAfterFirstRun()
   await operator.update('every/task:status', (status) => ({ ...Object(status), schedule: '* x' }))
