@@ -16,3 +16,11 @@ test.each([
   await queue.addAll(numbers(200).map(() => job))
   expect((await queue.counts()).waiting).toBe(200)
 })
+
+test('addAll with a long timeout does not hold up the other calls of its client', async () => {
+  const { queue, world, eve } = await openMembers({ timeoutMs: 60_000 })
+  world.connections.limit('eve', { bytesPerMs: 1000, hasSharedQueues: false })
+  const adding = queue.addAll(numbers(120).map(() => ({ input: large })))
+  const reading = eve.sleep(3000).then(() => eve.get('key', { timeoutMs: 1500 }))
+  await expect(Promise.all([adding, reading])).resolves.toHaveLength(2)
+})
