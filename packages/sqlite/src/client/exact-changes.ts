@@ -21,12 +21,15 @@ interface Attempt {
 
 const attempts = new WeakMap<Route, Attempt>()
 
-/** Whether this client knows that the feature is active. */
+/** Whether this client knows that the feature is active, also in its member's copy. */
 export function hasExactChanges(route: Route): boolean {
   return attempts.get(route)?.hasSucceeded === true
 }
 
-/** Tries to activate the feature, and warns if the cluster cannot do that yet. */
+/**
+ * Tries to activate the feature, and warns if the cluster cannot do that yet. It does not wait for
+ * the member's copy, because the caller may have the write lock.
+ */
 export async function requestExactChanges(route: Route, deadline: Deadline): Promise<void> {
   let attempt = attempts.get(route)
   if (attempt === undefined || route.runtime.now() >= attempt.retryAt) {
@@ -39,6 +42,7 @@ export async function requestExactChanges(route: Route, deadline: Deadline): Pro
 /** Concurrent calls share an attempt, so it has no timeout or signal of its own. */
 function startAttempt(route: Route): Attempt {
   const noTimeout = { timeoutMs: Infinity }
+  const forget = (): void => void attempts.delete(route)
   const run = async (): Promise<void> => {
     const [[, rows]] = decodeResponse(await route.propose(probe, noTimeout)) as [PackedTable]
     if (rows[0]?.[0] !== 0) {
@@ -47,11 +51,12 @@ function startAttempt(route: Route): Attempt {
       return
     }
     // Trials learn of the feature from their copy of the database.
-    await catchUp(route, noTimeout)
-    attempt.hasSucceeded = true
+    catchUp(route, noTimeout).then(() => {
+      attempt.hasSucceeded = true
+    }, forget)
   }
   // The caller continues after a failure. If the cause concerns its own request, that fails too.
-  const ended = run().catch(() => void attempts.delete(route))
+  const ended = run().catch(forget)
   const attempt: Attempt = { ended, retryAt: Infinity, hasSucceeded: false }
   return attempt
 }
