@@ -1,4 +1,4 @@
-/** `changes()` before and after the feature that makes it exact, and the first use of the feature. */
+/** `changes()` before and after the feature that makes it exact, and its first use. */
 import { openCluster } from '@kontiki/testing'
 import { beforeEach, expect, test } from 'vitest'
 import { collectWarnings } from '../../../../test/harness/warnings.ts'
@@ -122,6 +122,9 @@ test('a transaction warns of last_insert_rowid() beside an index of FTS4', async
 })
 
 const procedures = {
+  countIf: {
+    1: (tx: Transaction, counts: boolean) => counts && steps.map(({ sql }) => tx.run(sql)),
+  },
   count: { 1: (tx: Transaction) => steps.map(({ sql }) => tx.run(sql)) },
 }
 
@@ -140,6 +143,10 @@ const firstUses: Record<string, (db: Database) => Promise<unknown>> = {
     await tx.commit()
   },
   'a procedure whose source code lacks the SQL': (db) => db.call('count'),
+  'a branch of a procedure that its trial has not taken': async (db) => {
+    await db.ready()
+    for (const counts of [false, true]) await db.call('countIf', [counts])
+  },
 }
 
 test.each(Object.entries(firstUses))(
