@@ -14,7 +14,8 @@ beforeAll(provideDriver, 900_000)
 type Release = Library['sqlite']
 
 const ids = ['a', 'b', 'c']
-const schema = `CREATE TABLE stock (id INTEGER PRIMARY KEY, items); INSERT INTO stock VALUES (1, 1e6);
+const schema = `CREATE TABLE stock (id INTEGER PRIMARY KEY, items);
+  INSERT INTO stock VALUES (1, 1e6);
   CREATE TABLE orders (id INTEGER PRIMARY KEY); CREATE TABLE changes (text)`
 const take = 'UPDATE stock SET items = items - 1 WHERE id = 1 AND items > 0'
 const order = 'INSERT INTO orders SELECT ? WHERE changes() = 1'

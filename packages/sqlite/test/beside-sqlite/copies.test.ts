@@ -1,3 +1,4 @@
+/** Two short seeds of the comparison with plain SQLite, with and without a full-text index. */
 import { beforeEach, test } from 'vitest'
 import { requireDriver } from '../transactions/simulated.ts'
 import { compareCopies } from './copies.ts'

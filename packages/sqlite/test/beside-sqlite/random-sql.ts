@@ -61,7 +61,7 @@ const conflicts = ['', '', 'OR REPLACE', 'OR REPLACE', 'OR IGNORE', 'OR FAIL']
 
 export class RandomSql {
   readonly #random: Random
-  /** Whether statements write to the full-text index. Only `counterReads` then call `changes()`. */
+  /** Whether statements write the full-text index. Only `counterReads` then call `changes()`. */
   readonly #hasFullText: boolean
   /** The tables that exist, as `readSchema` has found them. */
   #tables: Table[] = []

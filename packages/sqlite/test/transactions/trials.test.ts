@@ -239,7 +239,9 @@ describe('the trial of a procedure', () => {
   test('tries a statement without a bound in a helper first', async () => {
     const { call, places } = await openWithProcedure()
     const steps = [insert, 'SELECT * FROM t', taking(1), taking(1)]
-    expect(await Promise.all([call(steps), call(steps)])).toEqual(Array(2).fill(['passed', true, false]))
+    expect(await Promise.all([call(steps), call(steps)])).toEqual(
+      Array(2).fill(['passed', true, false]),
+    )
     expect(places()).toBe('server,helper,server')
     await call(steps, 3000, 'copy')
     expect(places()).toBe('server,copy,server')
