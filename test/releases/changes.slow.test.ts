@@ -1,13 +1,13 @@
 /** Release 0.6.0 has a wrong `changes()`. Only a program that uses it loses its rollback. */
-import { join } from 'node:path'
 import * as current from '@kontiki/sqlite'
 import * as kontiki from 'kontiki'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
-import { newFolder } from '../../packages/sqlite/test/copy.ts'
 import { provideDriver } from '../../scripts/sqlite/driver.ts'
-import { freePorts, waitFor } from '../harness/waiting.ts'
+import { waitFor } from '../harness/waiting.ts'
 import { collectWarnings } from '../harness/warnings.ts'
 import { type Library, loadRelease } from './libraries.ts'
+import type { Place } from './programs.ts'
+import { newPlaces } from './recordings.ts'
 
 beforeAll(provideDriver, 900_000)
 
@@ -21,14 +21,14 @@ const take = 'UPDATE stock SET items = items - 1 WHERE id = 1 AND items > 0'
 const order = 'INSERT INTO orders SELECT ? WHERE changes() = 1'
 
 async function startCluster(first: Release, migrations = [schema]) {
-  const folder = newFolder()
-  const servers = (await freePorts(3)).map((port, at) => `${ids[at]}=127.0.0.1:${port}`).join()
+  const places = await newPlaces(...ids)
+  const { servers } = places[0] as Place
   const members = new Map<string, current.DatabaseMember>()
   const errors: unknown[] = []
   const restart = async (id: string, { openDatabase }: Release): Promise<void> => {
     await members.get(id)?.close()
-    const place = { id, servers, dataDir: join(folder, id), bootstrap: true }
-    const db = await openDatabase({ ...place, migrations, timeoutMs: 60_000 })
+    const place = places[ids.indexOf(id)] as Place
+    const db = await openDatabase({ ...place, migrations, bootstrap: true })
     onTestFinished(() => db.close())
     db.server.on('error', (error) => errors.push(error))
     members.set(id, db)
