@@ -299,18 +299,16 @@ test.each([
   expect((await db.run('DELETE FROM t')).changes).toBe(1)
 })
 
-test('a new migration is refused if a comment hides its lines, which end with CR', async () => {
+test('a new migration causes a warning if a comment hides lines that end with CR', async () => {
+  const warnings = watchWarnings()
   const hidden = '-- Seats\rCREATE TABLE seats (x);\r'
-  const { db, log } = new Copy({ migrations: [hidden] })
-  await expect(db.ready()).rejects.toThrow(/migration 1: .* CR alone/)
-  expect(log).toEqual([])
-
   const corrected = new Copy({ migrations: [hidden, 'CREATE TABLE seats\r(x); -- One\r-- Two'] })
+  await corrected.propose(['migrate', 1, hidden])
   expect(await corrected.rows('SELECT * FROM seats')).toEqual([])
+  expect(warnings()).not.toContain('KONTIKI_HIDDEN_SQL')
 
-  const existing = new Copy({ migrations: [hidden] })
-  await existing.propose(['migrate', 1, hidden])
-  await existing.db.ready()
+  await new Copy({ migrations: [hidden] }).db.ready()
+  expect(warnings()).toContain('KONTIKI_HIDDEN_SQL')
 })
 
 test('a migration runs although its comment contains a CR', async () => {

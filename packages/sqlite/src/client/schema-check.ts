@@ -83,10 +83,7 @@ function checkLineEnds(migrations: readonly string[], done: number): void {
     const problem =
       `migration ${i + 1}: a -- comment hides SQL, because its line ends with CR alone; ` +
       'use LF, or add a migration with that SQL if a database has already run this one'
-    // The text of a migration cannot change once a working program has run it.
-    const mayWork = i < migrations.length - 1 || tokensOf(script).length > 0
-    if (mayWork) warnOnce('KONTIKI_HIDDEN_SQL', problem)
-    else throw new SqlError('BAD_INPUT', problem)
+    warnOnce('KONTIKI_HIDDEN_SQL', problem)
   }
 }
 
