@@ -3,8 +3,10 @@ import { once } from 'node:events'
 import { join } from 'node:path'
 import type { Readable } from 'node:stream'
 import { type Ended, freePorts, Program } from '@kontiki/testing/internal/process'
-import { beforeAll, expect, onTestFinished, test } from 'vitest'
+import { beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { provideDriver } from '../../../scripts/sqlite/driver.ts'
+import { loadLeadingDump } from '../src/client/dump.ts'
+import { SqlError } from '../src/engine/errors.ts'
 import { openDatabase } from '../src/index.ts'
 import { newFolder } from './copy.ts'
 
@@ -245,4 +247,51 @@ test('beside other tables, a large export of D1 runs as written, with advice', a
   expect(await shell(script)).toMatchObject({ status: 0, stderr: '' })
   expect(await shell(script)).toMatchObject(failure(/line 2: .*a database without tables/))
   expect(await rows('SELECT count(*) FROM texts, other')).toEqual([[4]])
+})
+
+const countedTables = `CREATE TABLE users (id INTEGER PRIMARY KEY AUTOINCREMENT);
+CREATE TABLE posts (id INTEGER PRIMARY KEY AUTOINCREMENT, text); INSERT INTO users VALUES (9)`
+const post = `INSERT INTO "posts" VALUES(1,'');`
+const largePosts = `INSERT INTO "posts" VALUES(NULL,'${'x'.repeat(200_000)}');`.repeat(3)
+const reset = 'DELETE FROM sqlite_sequence;'
+const counter = (table: string): string => `INSERT INTO "sqlite_sequence" VALUES('${table}',5);`
+
+test.each([
+  ['lower case', `create table t (x); create index i on t (x); ${reset}`, 'users,9'],
+  ['only rows', post + counter('posts'), 'posts,5,users,9'],
+  ['only rows, and a reset', post + reset + counter('posts'), 'posts,5,users,9'],
+  ['large rows', `${largePosts}ANALYZE sqlite_schema;${counter('posts')}`, 'posts,5,users,9'],
+  ['a lower counter', counter('users'), 'users,9'],
+  ['only a reset', reset, ''],
+  ['a reset after other statements', `${post} DELETE FROM posts; ${reset}`, ''],
+])('the counters after a script with the first line of D1 and %s', async (_, body, expected) => {
+  const { shell, rows } = await start([countedTables])
+  expect(await shell(d1Export(body))).toMatchObject({ status: 0, stderr: '' })
+  expect((await rows('SELECT * FROM sqlite_sequence ORDER BY name')).join()).toBe(expected)
+})
+
+test('an export of D1 without a schema loads completely or not at all', async () => {
+  const { shell, rows } = await start([`${books}; ${writers}`])
+  const writer = (id: number): string => `INSERT INTO "writers" ("id") VALUES(${id})`
+  const script = d1Export(`${writer(1)};\nINSERT INTO "books" ("writer") VALUES(7);`)
+  expect(await shell(script)).toMatchObject(failure(/FOREIGN KEY/))
+  expect(await shell(script + writer(1))).toMatchObject(failure(/line 4: UNIQUE/))
+  expect(await rows('SELECT id FROM writers')).toEqual([])
+  const ended = await shell(`${script}${writer(7)}; ${writer(8)} RETURNING id`, '--json')
+  expect(ended).toMatchObject({ status: 0, stdout: '{"id":8}\n' })
+  expect(await rows('SELECT writer FROM books')).toEqual([[7]])
+})
+
+test('an export of D1 that takes too long as one write runs statement by statement', async () => {
+  const { db } = await start([countedTables])
+  vi.spyOn(db, 'batch').mockRejectedValueOnce(new SqlError('TIMEOUT', 'too slow'))
+  const insert = 'INSERT INTO users VALUES(1)'
+  async function* script() {
+    yield { sql: 'PRAGMA defer_foreign_keys=TRUE', line: 1 }
+    yield { sql: insert, line: 2 }
+  }
+  const remaining: string[] = []
+  for await (const { sql } of loadLeadingDump(db, script())) remaining.push(sql)
+  expect(remaining).toEqual([insert])
+  expect(db.batch).toHaveBeenCalledOnce()
 })

@@ -1,13 +1,21 @@
 /** An export of Cloudflare D1 is a dump with another first line, and without BEGIN and COMMIT. */
+import { tokensOf } from '../engine/sql-text.ts'
 import { type ScriptStatement, sqlite3Format } from './dump-reader.ts'
-import { isSqlite3Statement, selfContainedCheck } from './dump-statements.ts'
+import { isCounterReset, isSqlite3Statement, objectOf } from './dump-statements.ts'
 
 const d1Header = 'PRAGMA defer_foreign_keys=TRUE'
+
+const createKeywords = /^create (table( if not exists)?|(unique )?index|view|trigger) /i
+
+/** An export inserts a second row for each AUTOINCREMENT counter. This keeps the higher one. */
+const mergeCounters = `DELETE FROM sqlite_sequence WHERE rowid NOT IN (
+  SELECT min(rowid) FROM sqlite_sequence
+  WHERE (name, seq) IN (SELECT name, max(seq) FROM sqlite_sequence GROUP BY name) GROUP BY name)`
 
 /** The advice after an error in an export that has run statement by statement. */
 export const d1Remedy: string =
   'the earlier statements were applied; to load an export of D1 completely or not at all, ' +
-  'use a database without tables, and a shell that has a driver for SQLite'
+  'export the schema too, use a database without tables, and install a driver for SQLite'
 
 /** Gives an export at the start of a script the header and the COMMIT of sqlite3's dumps. */
 export async function* withFramedExport(
@@ -16,14 +24,25 @@ export async function* withFramedExport(
   let next = await script.next()
   if (!next.done && next.value.sql === d1Header) {
     const frame = { line: next.value.line, isFrame: true }
-    const isSelfContained = selfContainedCheck()
+    let isEmpty = true
+    let hasCounters = false
     for (const sql of sqlite3Format.header) yield { ...frame, sql }
     for (next = await script.next(); !next.done; next = await script.next()) {
-      if (!isSqlite3Statement(next.value.sql) || !isSelfContained(next.value.sql)) break
-      yield next.value
+      const sql = next.value.sql.replace(createKeywords, (words) => words.toUpperCase())
+      const isReset = isCounterReset(sql)
+      // No export begins with the reset of all counters, so such a script means it.
+      if (!isSqlite3Statement(sql) || returnsRows(sql) || (isReset && isEmpty)) break
+      isEmpty = false
+      hasCounters ||= objectOf('insert', sql) === 'sqlite_sequence'
+      if (!isReset) yield { ...next.value, sql }
     }
+    if (hasCounters) yield { ...frame, sql: mergeCounters }
     yield { ...frame, sql: 'COMMIT' }
   }
   if (!next.done) yield next.value
   yield* script
+}
+
+function returnsRows(sql: string): boolean {
+  return /returning/i.test(sql) && tokensOf(sql).some(({ text }) => text === 'returning')
 }

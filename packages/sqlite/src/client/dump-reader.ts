@@ -92,7 +92,7 @@ export class DumpReader {
   }
 
   #add(statement: ScriptStatement): DumpReader['finding'] {
-    const { sql, isUnterminated } = statement
+    const { sql, isUnterminated, isFrame } = statement
     if (this.head.length === 0 && sql === plainFormat.header[0]) {
       this.format = plainFormat
       this.#isDumpStatement = plainFormat.newCheck()
@@ -100,7 +100,7 @@ export class DumpReader {
     const expected = this.format.header[this.head.length]
     const isComplete = expected === undefined && sql === 'COMMIT'
     this.head.push(statement)
-    if (!isComplete && !(expected ? sql === expected : this.#isDumpStatement(sql))) {
+    if (!isComplete && !isFrame && !(expected ? sql === expected : this.#isDumpStatement(sql))) {
       return isUnterminated && !/^(commit|end|rollback)\b/i.test(sql) ? 'truncated' : 'noDump'
     }
     // Add the few bytes that a batch needs to frame each statement.

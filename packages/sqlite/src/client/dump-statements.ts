@@ -34,12 +34,16 @@ function exactObjectOf(kind: NamingKind, sql: string): string | null {
   return quote === undefined ? written : written.slice(1, -1).replaceAll(quote + quote, quote)
 }
 
+export function isCounterReset(sql: string): boolean {
+  return /^DELETE FROM "?sqlite_sequence"?$/.test(sql)
+}
+
 /** Limits a dump's reset of all AUTOINCREMENT counters to the tables that the dump creates. */
 export function sparingOtherCounters(
   sql: string,
   dump: readonly { readonly sql: string }[],
 ): string {
-  if (!/^DELETE FROM "?sqlite_sequence"?$/.test(sql)) return sql
+  if (!isCounterReset(sql)) return sql
   const tables = dump.flatMap((statement) => exactObjectOf('create', statement.sql) ?? [])
   const names = tables.map((table) => `'${table.replaceAll("'", "''")}'`)
   return names.length === 0 ? sql : `${sql} WHERE name IN (${names.join()})`
