@@ -15,7 +15,7 @@ function openService({ attempts = 1, failingHour = -1 } = {}) {
     clock.mockImplementation(() => Math.floor(cluster.nowMs + aheadMs))
     const seen: unknown[] = []
     const settings = { timeZone, attempts, onError: (error: unknown) => seen.push(error) }
-    const stores = ['a', 'b'].map((name) => cluster.connect(name + Math.floor(hour)))
+    const stores = ['a', 'b'].map((name) => cluster.connect(name + Math.floor(60 * hour)))
     const task = ({ time }: { time: Date }): void => {
       if (hour === failingHour) throw new Error('failed')
       seen.push(+time / hourMs)
@@ -120,6 +120,22 @@ test.each([
   await runAt(24 * lastDay - 1, from)
   expect(await runAt(24 * lastDay, from)).toHaveLength(1)
   expect(await runAt(24 * deployDay, to)).toEqual(days.map((day) => 24 * day))
+})
+
+// The times are minutes in UTC.
+test.each([
+  ['50 * * * *', '10 * * * *', 'UTC', 110, 150, [130]],
+  ['10 * * * *', '50 * * * *', 'UTC', 70, 115, []],
+  ['50 * * * *', '10 * * * *', 'Asia/Kolkata', 80, 120, [100]],
+  ['10 * * * *', '50 * * * *', 'Asia/Kolkata', 100, 145, []],
+  ['25,55 * * * *', '0,30 * * * *', 'UTC', 85, 100, [90]],
+  ['0 2,12 * * *', '0 2,11 * * *', 'UTC', 120, 690, [660]],
+  ['0 2,12 * * *', '0 3,12 * * *', 'UTC', 120, 690, []],
+])('a move from %s to %s in %s loses and adds no run', async (from, to, zone, last, now, runs) => {
+  const { runAt } = openService()
+  await runAt((last - 5) / 60, from, zone)
+  expect(await runAt(last / 60, from, zone)).toHaveLength(1)
+  expect(await runAt(now / 60, to, zone)).toEqual(runs.map((minute) => minute / 60))
 })
 
 test('an invalid stored schedule does not stop the task', async () => {
