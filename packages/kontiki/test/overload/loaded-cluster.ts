@@ -64,8 +64,8 @@ function blockerOf(world: Cluster, process: ClusterProcess): (ms: number) => voi
 }
 
 /** Starts the members `a`, `b` and `c`, and makes `a` the leader. */
-export async function startCluster() {
-  const random = new Random(process.env.SEED ?? 1)
+export async function startCluster(seed: number | string = process.env.SEED ?? 1) {
+  const random = new Random(seed)
   const world = Object.assign(await Cluster.start(3, {}, 0), { random })
   const warnings = new Set<string>()
   const members = Object.keys(world.addresses).map((id) => {
