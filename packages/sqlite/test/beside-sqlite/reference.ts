@@ -8,6 +8,9 @@ import { isRowChange, type RandomSql, type RandomStatement } from './random-sql.
 
 const codeOf = (error: unknown): string => deterministicError(error)?.code ?? String(error)
 
+/** Triggers can multiply the rows at each statement, until a join takes minutes. */
+const rowsPerStatementMax = 300
+
 export class Reference {
   readonly driver: Driver
 
@@ -31,8 +34,10 @@ export class Reference {
     this.#begin()
     while (statements.length < length && this.driver.inTransaction()) {
       const statement = generator.next({ kind, followsRowChange })
+      const changesBefore = this.#totalChanges()
       try {
         this.#runOne(statement, kind)
+        if (this.#totalChanges() - changesBefore > rowsPerStatementMax) break
         statements.push(statement)
         followsRowChange = isRowChange(statement.sql)
         if (/^(CREATE|ALTER|DROP|ROLLBACK)/.test(statement.sql)) generator.readSchema(this.driver)
@@ -44,7 +49,7 @@ export class Reference {
       }
     }
     this.#rollBack()
-    return { kind, statements }
+    return statements.length > 0 ? { kind, statements } : this.draw(generator, random, kind, length)
   }
 
   /** Runs a program in one transaction. */
@@ -84,6 +89,10 @@ export class Reference {
   #begin(): void {
     this.driver.exec(`PRAGMA writable_schema = RESET;
       BEGIN; REPLACE INTO reset VALUES (0); DELETE FROM reset WHERE 0`)
+  }
+
+  #totalChanges(): number {
+    return Number(this.driver.prepare('SELECT total_changes()').get()?.[0])
   }
 
   #rollBack(): void {
