@@ -106,7 +106,7 @@ test.each(['an upgraded', 'a new'])('%s cluster without changes() rolls back', a
 })
 
 test('a new store with a database rolls back', async () => {
-  const dataDir = newFolder()
+  const [{ dataDir }] = (await newPlaces('a')) as [Place]
   const orders: unknown[] = []
   for (const release of [{ kontiki, sqlite: current }, await loadRelease('0.6.0')]) {
     const machines = { db: release.sqlite.defineDatabase({ migrations: [schema] }) }
