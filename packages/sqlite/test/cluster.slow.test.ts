@@ -217,7 +217,7 @@ test('a second process with the same settings uses the first, and takes over', a
   const db = closedLater(await openDatabase(settings))
   await db.run(insert, [1, 'Ada'])
   expect(await db.all('SELECT name FROM seats')).toEqual([{ name: 'Ada' }])
-  await expect(db.backup(join(newFolder(), 'copy'))).rejects.toThrow('another process')
+  await db.backup(join(newFolder(), 'copy'))
   await first.kill()
   await db.run(insert, [2, 'Bob'])
   await db.backup(join(newFolder(), 'copy'))
