@@ -34,6 +34,7 @@ export class Reference {
     this.#begin()
     while (statements.length < length && this.driver.inTransaction()) {
       const statement = generator.next({ kind, followsRowChange })
+      if (this.#isUnreliable(statement.sql)) continue
       const changesBefore = this.#totalChanges()
       try {
         this.#runOne(statement, kind)
@@ -41,8 +42,9 @@ export class Reference {
         statements.push(statement)
         followsRowChange = isRowChange(statement.sql)
         if (/^(CREATE|ALTER|DROP|ROLLBACK)/.test(statement.sql)) generator.readSchema(this.driver)
-      } catch {
+      } catch (error) {
         if (this.driver.inTransaction() && !random.chance(keptFailures)) continue
+        if (isInteractive(kind) && this.#spoilsCommit(statement.sql, error)) continue
         statements.push(statement)
         followsRowChange = false
         if (!isInteractive(kind)) break
@@ -89,6 +91,26 @@ export class Reference {
   #begin(): void {
     this.driver.exec(`PRAGMA writable_schema = RESET;
       BEGIN; REPLACE INTO reset VALUES (0); DELETE FROM reset WHERE 0`)
+  }
+
+  /** Whether plain SQLite's result of a replacing insert would change with an empty trigger. */
+  #isUnreliable(sql: string): boolean {
+    const target = /^INSERT OR REPLACE INTO (t\d)/.exec(sql)?.[1]
+    if (target === undefined) return false
+    const keys = `SELECT t.name, k.on_delete FROM sqlite_schema t, pragma_foreign_key_list(t.name) k
+      WHERE k."table" = ? AND k.on_delete NOT IN ('RESTRICT', 'NO ACTION')`
+    const children = this.driver.prepare(keys).all(target)
+    return children.some(([child, action]) =>
+      child === target ? action === 'SET NULL' : sql.includes(` ${child} `),
+    )
+  }
+
+  /** Whether a failed insert can leave a deferred violation in plain SQLite, without a row. */
+  #spoilsCommit(sql: string, error: unknown): boolean {
+    const target = /^INSERT .*?INTO (t\d)/.exec(sql)?.[1]
+    if (target === undefined || codeOf(error) !== 'SQLITE_CONSTRAINT_FOREIGNKEY') return false
+    const deferred = "SELECT 1 FROM sqlite_schema WHERE name = ? AND sql LIKE '%DEFERRED%'"
+    return this.driver.prepare(deferred).get(target) !== undefined
   }
 
   #totalChanges(): number {
