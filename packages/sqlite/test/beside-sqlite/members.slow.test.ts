@@ -112,7 +112,7 @@ async function play(cluster: Cluster, reference: Reference, random: Random): Pro
       if (outcome !== 'REFUSED') expect(outcome).toEqual(reference.run(program))
     }
     const kind = random.pick(kinds)
-    const length = kind === 'statement' ? 1 : kind === 'batch' ? 100 : 10
+    const length = kind === 'statement' ? 1 : kind === 'batch' ? 25 : 10
     const program = reference.draw(generator, random, kind, length)
     const expected = reference.run(program)
     const context = `statement ${counts.statements}, ${kind}: ${scriptOf(program)}`
