@@ -131,6 +131,8 @@ test.each([
   ['25,55 * * * *', '0,30 * * * *', 'UTC', 85, 100, [90]],
   ['0 2,12 * * *', '0 2,11 * * *', 'UTC', 120, 690, [660]],
   ['0 2,12 * * *', '0 3,12 * * *', 'UTC', 120, 690, []],
+  ['0 7,15 * * *', '0 8,16 * * *', 'UTC', 420, 510, []],
+  ['50 */2 * * *', '10 */2 * * *', 'UTC', 170, 270, [250]],
 ])('a move from %s to %s in %s loses and adds no run', async (from, to, zone, last, now, runs) => {
   const { runAt } = openService()
   await runAt((last - 5) / 60, from, zone)
