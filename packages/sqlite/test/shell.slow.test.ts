@@ -263,6 +263,7 @@ test.each([
   ['large rows', `${largePosts}ANALYZE sqlite_schema;${counter('posts')}`, 'posts,5,users,9'],
   ['a lower counter', counter('users'), 'users,9'],
   ['only a reset', reset, ''],
+  ['a reset after its rows', post + reset, ''],
   ['a reset after other statements', `${post} DELETE FROM posts; ${reset}`, ''],
 ])('the counters after a script with the first line of D1 and %s', async (_, body, expected) => {
   const { shell, rows } = await start([countedTables])

@@ -25,7 +25,8 @@ export async function* withFramedExport(
   if (!next.done && next.value.sql === d1Header) {
     const frame = { line: next.value.line, isFrame: true }
     let isEmpty = true
-    let hasCounters = false
+    let hasTables = false
+    let finalReset: ScriptStatement | null = null
     for (const sql of sqlite3Format.header) yield { ...frame, sql }
     for (next = await script.next(); !next.done; next = await script.next()) {
       const sql = next.value.sql.replace(createKeywords, (words) => words.toUpperCase())
@@ -33,11 +34,14 @@ export async function* withFramedExport(
       // No export begins with the reset of all counters, so such a script means it.
       if (!isSqlite3Statement(sql) || returnsRows(sql) || (isReset && isEmpty)) break
       isEmpty = false
-      hasCounters ||= objectOf('insert', sql) === 'sqlite_sequence'
+      hasTables ||= sql.startsWith('CREATE TABLE')
+      finalReset = isReset ? next.value : null
       if (!isReset) yield { ...next.value, sql }
+      if (objectOf('insert', sql) === 'sqlite_sequence') yield { ...frame, sql: mergeCounters }
     }
-    if (hasCounters) yield { ...frame, sql: mergeCounters }
     yield { ...frame, sql: 'COMMIT' }
+    // No export without a schema ends with the reset either.
+    if (finalReset !== null && !hasTables) yield finalReset
   }
   if (!next.done) yield next.value
   yield* script
