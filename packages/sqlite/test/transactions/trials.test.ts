@@ -263,7 +263,7 @@ describe('the trial of a procedure', () => {
     await expect(call([500, taking(2600)])).rejects.toMatchObject({ code: 'TOO_MUCH_WORK' })
     const duplicate = "INSERT INTO t VALUES (1), ('a' LIKE 'a')"
     expect(await call([duplicate, taking(9000)])).toEqual(['passed'])
-    expect(await call(['DELETE FROM missing', taking(9000)])).toEqual(['passed', true])
+    expect(await call(['DELETE FROM missing', taking(9000)])).toEqual(['passed', true, false])
     expect(await call([], 3000, 'helper', 'missing')).toEqual(['passed'])
   })
 })
