@@ -44,7 +44,7 @@ export class Reference {
         if (/^(CREATE|ALTER|DROP|ROLLBACK)/.test(statement.sql)) generator.readSchema(this.driver)
       } catch (error) {
         if (this.driver.inTransaction() && !random.chance(keptFailures)) continue
-        if (isInteractive(kind) && this.#spoilsCommit(statement.sql, error)) continue
+        if (isInteractive(kind) && this.#leavesTraces(statement.sql, error)) continue
         statements.push(statement)
         followsRowChange = false
         if (!isInteractive(kind)) break
@@ -105,8 +105,9 @@ export class Reference {
     )
   }
 
-  /** Whether a failed insert can leave a deferred violation in plain SQLite, without a row. */
-  #spoilsCommit(sql: string, error: unknown): boolean {
+  /** Whether plain SQLite can keep rows or a deferred violation of a statement that has failed. */
+  #leavesTraces(sql: string, error: unknown): boolean {
+    if (codeOf(error) === 'SQLITE_MISMATCH') return true
     const target = /^INSERT .*?INTO (t\d)/.exec(sql)?.[1]
     if (target === undefined || codeOf(error) !== 'SQLITE_CONSTRAINT_FOREIGNKEY') return false
     const deferred = "SELECT 1 FROM sqlite_schema WHERE name = ? AND sql LIKE '%DEFERRED%'"
