@@ -20,6 +20,19 @@ const schema = `CREATE TABLE stock (id INTEGER PRIMARY KEY, items);
 const take = 'UPDATE stock SET items = items - 1 WHERE id = 1 AND items > 0'
 const order = 'INSERT INTO orders SELECT ? WHERE changes() = 1'
 
+/**
+ * On a busy host, a batch can move to a helper process with an empty cache, where 0.6.0 loses its
+ * order without any upgrade. A procedure always runs on the same connection.
+ */
+const procedures: current.Procedures = {
+  sell: {
+    1(tx, id: number, isAvailable: boolean) {
+      tx.run(isAvailable ? take : 'DELETE FROM stock WHERE id = 0')
+      tx.run(order, [id])
+    },
+  },
+}
+
 async function startCluster(first: Release, migrations = [schema]) {
   const places = await newPlaces(...ids)
   const { servers } = places[0] as Place
@@ -28,7 +41,7 @@ async function startCluster(first: Release, migrations = [schema]) {
   const restart = async (id: string, { openDatabase }: Release): Promise<void> => {
     await members.get(id)?.close()
     const place = places[ids.indexOf(id)] as Place
-    const db = await openDatabase({ ...place, migrations, bootstrap: true })
+    const db = await openDatabase({ ...place, migrations, procedures, bootstrap: true })
     onTestFinished(() => db.close())
     db.server.on('error', (error) => errors.push(error))
     members.set(id, db)
@@ -47,7 +60,7 @@ async function startCluster(first: Release, migrations = [schema]) {
   }
   const features = () => members.get('a')?.server.status().features
   const isActive = () =>
-    features()?.active?.names.includes('disk.revision-4') && !features()?.unused?.length
+    features()?.active?.names.includes('disk.revision-4') === true && !features()?.unused?.length
   return { client, restart, expectOnAll, features, isActive }
 }
 
@@ -55,13 +68,12 @@ test('a program with changes() is upgraded under writes, and loses no order', as
   const warnings = collectWarnings()
   const earlier = (await loadRelease('0.6.0')).sqlite
   const { client, restart, expectOnAll, isActive } = await startCluster(earlier)
-  const sell = (id: number, sql = order) => client.batch([{ sql: take }, { sql, params: [id] }])
-  // A running cluster of 0.6.0 has the statement in its caches. This batch changes no row.
-  await client.batch([{ sql: 'DELETE FROM stock WHERE id = 0' }, { sql: order, params: [0] }])
+  // A running cluster of 0.6.0 has the statement in its caches. This call changes no row.
+  await client.call('sell', [0, false])
   let sold = 0
   let isSelling = true
   const selling = (async () => {
-    for (; isSelling; sold++) await sell(sold)
+    for (; isSelling; sold++) await client.call('sell', [sold, true])
   })()
   for (const id of ids) {
     const wanted = sold + 20
@@ -72,7 +84,7 @@ test('a program with changes() is upgraded under writes, and loses no order', as
   await waitFor('the activation', isActive)
   isSelling = false
   await selling
-  await sell(sold, order.toLowerCase())
+  await client.batch([{ sql: take }, { sql: order.toLowerCase(), params: [sold] }])
   const counts = 'SELECT count(*), (SELECT 1e6 - items FROM stock) FROM orders'
   await expectOnAll(counts, [[sold + 1, sold + 1]])
   expect(warnings).toContainEqual(expect.stringContaining('changes() can be wrong'))
