@@ -103,6 +103,21 @@ test('puts that share a command have their spans in their own traces', async () 
   expect(all['kontiki.server.has_leader']).toMatchObject([{ value: 1 }])
 })
 
+test('a call that succeeds for a missing key reports no error', async () => {
+  const { telemetry, metrics, spansOf } = startSdk()
+  const store = closing(await openStore({ ...alone, telemetry }))
+  const spans = await spansOf(async () => {
+    const refund = () => store.increment('expired', -1, { create: false })
+    expect(await Promise.all([refund(), refund()])).toEqual([0, 0])
+    expect(await store.setTtl('expired', '1m')).toBe(false)
+  })
+  expect(spans.map(({ status }) => status.code)).toEqual(Array(3).fill(SpanStatusCode.UNSET))
+  const durations = (await metrics())['kontiki.store.operation.duration'] ?? []
+  expect(durations.map(({ attributes }) => attributes)).not.toContainEqual(
+    expect.objectContaining({ 'db.operation.name': 'increment', 'error.type': 'keyNotFound' }),
+  )
+})
+
 test('a member reports the size of its store, and that it can serve', async () => {
   const { telemetry, metrics } = startSdk()
   const store = closing(await openStore({ ...alone, telemetry }))

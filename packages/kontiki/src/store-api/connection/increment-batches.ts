@@ -63,10 +63,21 @@ export class IncrementBatch extends Batch {
         // If the sum is too large, single increments may still fit, so each is sent again alone.
         const isTooLarge = error instanceof StoreError && error.code === 'unsafeSum'
         for (const { by, resolve, reject } of callers) {
-          if (!isTooLarge || callers.length === 1) reject(error)
-          else resolve(this.#propose({ ...first, by }, this.settings))
+          if (isMissingKey(error)) resolve(0)
+          else if (!isTooLarge || callers.length === 1) reject(error)
+          else resolve(this.#propose({ ...first, by }, this.settings).catch(zeroIfMissingKey))
         }
       },
     )
   }
+}
+
+/** A missing key counts as 0 for an increment with `ifExists`. Telemetry must not see an error. */
+function isMissingKey(error: unknown): boolean {
+  return error instanceof StoreError && error.code === 'keyNotFound'
+}
+
+function zeroIfMissingKey(error: unknown): number {
+  if (isMissingKey(error)) return 0
+  throw error
 }

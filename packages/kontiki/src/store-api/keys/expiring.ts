@@ -74,6 +74,19 @@ export class ExpiringWrites {
     return this.#inOneSpan('put', () => this.#tryWithFallback(send, withLease, settings))
   }
 
+  /** Sends a put that keeps the key's value, and resolves with whether the key exists. */
+  setTtl(put: PutRequest, settings: ProposeSettings): Promise<boolean> {
+    return this.#inOneSpan('put', async () => {
+      try {
+        await this.put(put, settings)
+        return true
+      } catch (error) {
+        if (error instanceof StoreError && error.code === 'keyNotFound') return false
+        throw error
+      }
+    })
+  }
+
   transaction(command: TransactionRequest, settings: ProposeSettings): Promise<StoreResult> {
     const send = (left: NextRequestSettings) => this.#connection.propose(command, left())
     if (!needsTimestamp(command)) return send(() => settings)
@@ -165,8 +178,9 @@ export class ExpiringWrites {
     settings: ProposeSettings,
   ): Promise<number> {
     let count = 0
-    const change = (value: Uint8Array | null): Uint8Array => {
-      if (value === null && ifExists) throw new StoreError('keyNotFound')
+    const change = (value: Uint8Array | null): Uint8Array | null => {
+      count = 0
+      if (value === null && ifExists) return null
       const sum = addToCounter(value, by)
       if (typeof sum === 'string') throw new StoreError(sum)
       count = sum
