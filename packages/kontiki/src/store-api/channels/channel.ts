@@ -22,6 +22,7 @@ import { checkIdentifier } from '../queues/settings.ts'
 import { consumerHasLeft, interruptible } from './interruptible.ts'
 import { decodeBatch, keyOfChannel, messageId, type Position, positionAfter } from './layout.ts'
 import type { Outbox } from './outbox.ts'
+import { type HeavySenderLimits, MessageSpace } from './space.ts'
 import { gapError, startAt, startNow } from './start.ts'
 import { readStats } from './stats.ts'
 
@@ -41,6 +42,9 @@ export interface SubscribeSettings {
   readonly signal?: AbortSignal | undefined
 }
 
+/** Returns a separate budget for some messages of a channel; null for other objects. */
+export let createMessageSpace: (channel: object, limits: HeavySenderLimits) => MessageSpace | null
+
 /** Carries JSON messages between all clients of a store. `store.channel` returns it. */
 export class Channel<Message = unknown> {
   readonly #connection: StoreConnection
@@ -49,6 +53,9 @@ export class Channel<Message = unknown> {
   readonly #key: string
 
   static {
+    createMessageSpace = (channel, limits) => {
+      return #connection in channel ? new MessageSpace(channel.#connection, limits) : null
+    }
     paceMethods(Channel.prototype, (self) => self.#connection.runtime)
   }
 

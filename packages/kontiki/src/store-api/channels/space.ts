@@ -8,8 +8,6 @@ import { readStats } from './stats.ts'
 
 /** Fractions of the quota. */
 const shares = {
-  /** Above this size, heavy senders are refused. At two thirds, the history would be shortened. */
-  heavySenders: 0.5,
   /** Above this size without the history, all senders are refused. Jobs may use 80 %. */
   data: 0.75,
   /** Above this size, all senders are refused. Queues pause at 95 %. */
@@ -20,8 +18,16 @@ const shares = {
   unchecked: 1 / 256,
 }
 
-/** A sender is heavy if its messages in the history exceed this fraction of the free space. */
-const heavyShareOfFreeSpace = 1 / 8
+/** Decides which senders are heavy, and when they are refused. */
+export interface HeavySenderLimits {
+  /** A sender is heavy if its messages in the history exceed this fraction of the free space. */
+  readonly shareOfFreeSpace: number
+  /** Heavy senders are refused if the store exceeds this fraction of its quota. */
+  readonly shareOfQuota: number
+}
+
+/** At two thirds of the quota, the history would be shortened. */
+const defaultLimits: HeavySenderLimits = { shareOfFreeSpace: 1 / 8, shareOfQuota: 0.5 }
 
 const uncheckedBytesMax = 1024 * 1024
 const statsAgeMsMax = 1000
@@ -29,6 +35,7 @@ const ownCopy = { consistency: 'stale', timeoutMs: 200 } as const
 
 export class MessageSpace {
   readonly #connection: StoreConnection
+  readonly #heavy: HeavySenderLimits
   #stats = { revision: 0, compactRevision: 0, bytes: 0, historyBytes: 0, quotaBytes: 0 }
   #readAtMs = -Infinity
   /** The bytes written since the last linearizable read, which `#stats` may lack. */
@@ -37,8 +44,9 @@ export class MessageSpace {
   readonly #retained = new Fifo<{ readonly revision: number; readonly bytes: number }>()
   #retainedBytes = 0
 
-  constructor(connection: StoreConnection) {
+  constructor(connection: StoreConnection, heavy: HeavySenderLimits = defaultLimits) {
     this.#connection = connection
+    this.#heavy = heavy
   }
 
   /** The bytes that may be written between two linearizable reads of the store's size. */
@@ -69,8 +77,8 @@ export class MessageSpace {
     if (totalBytes - historyBytes > shares.data * quotaBytes) {
       return `keys and jobs use ${100 * shares.data} % of the store's quota: delete some`
     }
-    const isHeavy = ownBytes > heavyShareOfFreeSpace * (quotaBytes - totalBytes)
-    const share = isHeavy ? shares.heavySenders : shares.total
+    const isHeavy = ownBytes > this.#heavy.shareOfFreeSpace * (quotaBytes - totalBytes)
+    const share = isHeavy ? this.#heavy.shareOfQuota : shares.total
     if (totalBytes <= share * quotaBytes) return null
     return (
       `the store and its history would use more than ${100 * share} % of the quota: ` +
