@@ -212,6 +212,17 @@ describe('the store for express-rate-limit', () => {
     expect((await limiter.increment('client')).totalHits).toBe(1)
   })
 
+  test('stops at 0 when the refunds of an earlier window arrive, also at the same time', async () => {
+    const { ada, bob } = open()
+    const [one, other] = [limiterOf(ada), limiterOf(bob)]
+    await one.increment('client')
+    await Promise.all([one, one, other, one, other].map((limiter) => limiter.decrement('client')))
+    await one.decrement('client')
+    const counts = []
+    for (let hit = 0; hit < 3; hit++) counts.push((await other.increment('client')).totalHits)
+    expect(counts).toEqual([1, 2, 3])
+  })
+
   test('resets only the counters of its prefix', async () => {
     const { ada } = open()
     const limiters = [limiterOf(ada), limiterOf(ada, { prefix: 'logins/' })]

@@ -62,21 +62,27 @@ class KontikiRateLimitStore implements RateLimitStore {
 
   async get(key: string): ReturnType<RateLimitStore['get']> {
     const entry = await this.#counters.get(String(key))
-    return entry ? { totalHits: entry.value, resetTime: toDate(entry.expiresAt) } : undefined
+    if (!entry) return undefined
+    return { totalHits: Math.max(entry.value, 0), resetTime: toDate(entry.expiresAt) }
   }
 
   async increment(key: string): ReturnType<RateLimitStore['increment']> {
     // The library would only log an error of `init`.
     if (!(this.#windowMs > 0)) throw new OptionError('windowMs', 'must be a positive number')
     const count = await this.#counters.increment(String(key), 1, { ttl: ttlFor(this.#windowMs) })
-    // Refunds for the previous window can make a counter negative, which the library rejects.
+    // A counter is negative until `decrement` has undone a late refund. The library rejects that.
     return { totalHits: Math.max(count, 1), resetTime: toDate(await this.#endOf(String(key))) }
   }
 
-  /** Never rejects, because version 7 of the library would leave the rejection unhandled. */
+  /**
+   * Stops at 0, as the library's own store does, because version 7 also refunds requests of earlier
+   * windows. Never rejects, because that version would leave the rejection unhandled.
+   */
   async decrement(key: string): Promise<void> {
     try {
-      await this.#counters.increment(String(key), -1, { create: false })
+      const count = await this.#counters.increment(String(key), -1, { create: false })
+      // A conditional write instead would keep conflicting with the increments of a busy client.
+      if (count < 0) await this.#counters.increment(String(key), 1, { create: false })
     } catch (error) {
       const text = `a skipped request may still count towards its rate limit: ${error}`
       warnOnce('KONTIKI_RATE_LIMIT', text, `rate limit ${this.prefix}`)
