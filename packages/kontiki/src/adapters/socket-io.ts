@@ -4,11 +4,17 @@
  * @module kontiki/socket.io
  */
 import { checkNames, OptionError } from '../base/options.ts'
+import { checkTime } from '../client/index.ts'
+import { timerMsMax } from '../library/index.ts'
 import { warnOnce } from '../settings/index.ts'
 import type { Store } from '../store-api/index.ts'
 import { checkLibrary } from './socket-io/library.ts'
 import type { Envelope } from './socket-io/messages.ts'
-import { type Namespace, NamespaceAdapter } from './socket-io/namespace-adapter.ts'
+import {
+  defaultRequestTimeoutMs,
+  type Namespace,
+  NamespaceAdapter,
+} from './socket-io/namespace-adapter.ts'
 import { Relay } from './socket-io/relay.ts'
 
 /** Settings of {@link createAdapter}. */
@@ -23,6 +29,11 @@ export interface SocketIoSettings {
    * warning for each error code.
    */
   readonly onError?: ((error: Error) => void) | undefined
+  /**
+   * How long `fetchSockets` and `serverSideEmitWithAck` wait for the other instances, in
+   * milliseconds. Default: 5000.
+   */
+  readonly requestTimeoutMs?: number | undefined
 }
 
 /**
@@ -44,9 +55,11 @@ export function createAdapter(
   if (typeof store?.channel !== 'function') {
     throw new OptionError('store', 'must be the result of connectStore, or of await openStore')
   }
-  checkNames('createAdapter', settings, ['channel', 'onError'])
+  checkNames('createAdapter', settings, ['channel', 'onError', 'requestTimeoutMs'])
   const { channel: name = 'socket.io', onError = warnOfLoss } = settings
   if (typeof onError !== 'function') throw new OptionError('onError', 'must be a function')
+  const { requestTimeoutMs = defaultRequestTimeoutMs } = settings
+  checkTime('requestTimeoutMs', requestTimeoutMs)
   const channel = store.channel<Envelope>(name)
   const relays = new WeakMap<object, Relay>()
 
@@ -59,7 +72,7 @@ export function createAdapter(
     }
     const relay = relays.get(server) ?? new Relay(channel, onError)
     relays.set(server, relay)
-    return new NamespaceAdapter(namespace, relay)
+    return new NamespaceAdapter(namespace, relay, Math.min(requestTimeoutMs, timerMsMax))
   }
 }
 

@@ -1,6 +1,7 @@
 /** The store as programs use it, and what `kontiki serve` needs from a running one. */
 export type { ChannelMessage, SubscribeSettings } from './channels/channel.ts'
 export { Channel, createMessageSpace } from './channels/channel.ts'
+export { messageBytesMax } from './channels/outbox.ts'
 export type { MessageSpace } from './channels/space.ts'
 export type { ConnectedStoreSettings, WatchingClient } from './connect-store.ts'
 export { connectStore, RemoteConnection, StoreClient } from './connect-store.ts'

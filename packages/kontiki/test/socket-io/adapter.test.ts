@@ -8,7 +8,7 @@ import { Server } from 'socket.io'
 import { describe, expect, test, vi } from 'vitest'
 import { waitFor } from '../../../../test/harness/waiting.ts'
 import { createAdapter } from '../../src/adapters/socket-io.ts'
-import { openMemoryStore, startPair, startServer } from './servers.ts'
+import { openMemoryStore, startPair, startServer, waitForPeers } from './servers.ts'
 
 class User {
   name = 'ada'
@@ -21,7 +21,7 @@ class User {
 describe('a broadcast', () => {
   test('reaches only its rooms, its servers and its channel', async () => {
     const { store, a, b } = await startPair()
-    const other = await startServer(store, 'another application')
+    const other = await startServer(store, { channel: 'another application' })
     a.io.in(b.socket.id).socketsJoin('room')
     a.io.to('room').emit('inside')
     a.io.except('room').emit('outside')
@@ -106,6 +106,45 @@ describe('a broadcast', () => {
     expect(a.errors).toMatchObject([{ code: 'TOO_LARGE' }])
   })
 
+  test('may have almost 1 MiB of JSON, however many quotes it contains', async () => {
+    const { a, b } = await startPair()
+    const quotes = '"'.repeat(500_000)
+    a.io.emit('text', quotes, Buffer.from('file'))
+    a.io.emit('next')
+    await b.received(1)
+    expect(b.events[0]).toEqual(['text', quotes, Buffer.from('file')])
+    expect(a.errors).toEqual([])
+  })
+
+  test('that is volatile arrives although it shares a write with others', async () => {
+    const { a, b } = await startPair()
+    let bursts = 0
+    // A pause of the process may drop volatile events, so one complete burst is enough.
+    await waitFor('a complete burst', async () => {
+      const burst = ++bursts
+      a.io.emit('begin', burst)
+      for (let event = 0; event < 5; event++) a.io.volatile.emit('typing', burst)
+      a.io.emit('end', burst)
+      await new Promise((resolve) => b.client.once('end', resolve))
+      return b.events.filter(([, number]) => number === burst).length === 7
+    })
+    expect(b.events.slice(-7).map(([name]) => name)).toEqual([
+      'begin',
+      ...Array(5).fill('typing'),
+      'end',
+    ])
+  })
+
+  test('gets no false acknowledgement if the real one cannot be sent', async () => {
+    const { a, b } = await startPair({ quotaBytes: 16 * 2 ** 20 })
+    b.client.on('ask', (answer) => answer('x'.repeat(600_000)))
+    const callback = vi.fn()
+    a.io.to(b.socket.id).timeout(60_000).emit('ask', callback)
+    await waitFor('the report', () => a.errors.length + callback.mock.calls.length > 0)
+    expect(callback).not.toHaveBeenCalled()
+    expect(a.errors).toMatchObject([{ code: 'noSpace' }])
+  })
+
   test('reaches local clients after the store has closed', async () => {
     const { store, a } = await startPair()
     await store.close()
@@ -157,6 +196,18 @@ describe('a request to the other servers', () => {
     await expect(a.io.fetchSockets()).rejects.toThrow(/could not send its response.*BigInt/)
   })
 
+  test('ends after requestTimeoutMs', async () => {
+    const store = await openMemoryStore()
+    const a = await startServer(store, { requestTimeoutMs: 20 })
+    await waitForPeers(a, await startServer(store))
+    const timers = vi.spyOn(globalThis, 'setTimeout')
+    const unanswered = a.io.serverSideEmitWithAck('unanswered')
+    const delays = timers.mock.calls.map(([, ms]) => ms)
+    timers.mockRestore()
+    await expect(unanswered).rejects.toThrow(/^timeout reached/)
+    expect(delays).toContain(20)
+  })
+
   test('is answered by a server that lacks the namespace', async () => {
     const { a } = await startPair()
     const namespace = a.io.of('/only-here')
@@ -204,7 +255,7 @@ test('a gap in the channel is reported, and foreign messages are skipped', async
 test('a broadcast has a span, and heartbeats have none', async () => {
   const exporter = new InMemorySpanExporter()
   const provider = new BasicTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] })
-  const store = await openMemoryStore({ tracer: provider.getTracer('test') })
+  const store = await openMemoryStore({ telemetry: { tracer: provider.getTracer('test') } })
   exporter.reset()
   const { io } = await startServer(store)
   await io.fetchSockets()
@@ -234,6 +285,7 @@ test('wrong settings and connection state recovery are refused', async () => {
   const store = await openMemoryStore()
   expect(() => createAdapter(Promise.resolve(store) as never)).toThrow(/await openStore/)
   expect(() => createAdapter(store, { key: 'chat' } as never)).toThrow(/key/)
+  expect(() => createAdapter(store, { requestTimeoutMs: 0 })).toThrow(/requestTimeoutMs/)
   const options = { adapter: createAdapter(store), connectionStateRecovery: {} }
   expect(() => new Server(options)).toThrow(/connectionStateRecovery is not supported/)
 })

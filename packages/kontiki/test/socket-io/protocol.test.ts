@@ -1,8 +1,12 @@
-/** The encoding of messages between Socket.IO servers, and the detection of failed servers. */
+/** The encoding and pacing of messages between Socket.IO servers, and the detection of failures. */
 import fc from 'fast-check'
-import { expect, test } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
+import { turn, until } from '../../../../test/harness/waiting.ts'
 import { decode, encode } from '../../src/adapters/socket-io/messages.ts'
 import { Peers } from '../../src/adapters/socket-io/peers.ts'
+import { Sealing } from '../../src/adapters/socket-io/sealing.ts'
+import { type Reply, SocketReplies } from '../../src/adapters/socket-io/socket-replies.ts'
+import { Turns } from '../../src/adapters/socket-io/turns.ts'
 
 test('a message keeps the format that other releases read', () => {
   const message = { type: 9, nsp: '/', data: { packet: ['file', Buffer.from('hi')] } }
@@ -32,8 +36,8 @@ function askTwoPeers(timeoutMs: number) {
   const answer = async (requestId: string) => peers.receiveResponse('b', { requestId, from: 'b' })
   const outcome = peers.ask(answer, timeoutMs)
   peers.countOwnHeartbeat()
-  peers.add('b')
-  peers.add('c')
+  peers.add('b', true)
+  peers.add('c', true)
   peers.countOwnHeartbeat()
   return { peers, outcome }
 }
@@ -53,4 +57,115 @@ test('in an outage, a request fails instead of returning only some responses', a
   expect(error?.message).toBe('timeout reached: missing 1 responses')
   const atStart = await new Peers().ask(async () => {}, 1)
   expect(atStart.error?.message).toBe('timeout reached: the channel is not available')
+})
+
+test.each(['before', 'after'])(
+  'a broadcast %s the discovery stops waiting for lost peers',
+  (time) => {
+    const peers = new Peers()
+    const onAbsent = vi.fn()
+    for (const peer of ['silent', 'reported', 'running']) peers.add(peer, true)
+    if (time === 'before') peers.expectAcknowledgements('id', 60_000, onAbsent)
+    peers.countOwnHeartbeat()
+    peers.countOwnHeartbeat()
+    if (time === 'after') peers.expectAcknowledgements('id', 60_000, onAbsent)
+    peers.receiveClientCount('reported', 'id')
+    peers.remove('reported')
+    expect(onAbsent).not.toHaveBeenCalled()
+    peers.remove('silent')
+    peers.add('silent', true)
+    expect(peers.isCounted('silent', 'id')).toBe(false)
+    peers.remove('silent')
+    peers.close()
+    expect(onAbsent).toHaveBeenCalledOnce()
+  },
+)
+
+test('only its recipient can open a sealed text, and only unchanged', () => {
+  const sender = new Sealing()
+  const recipient = new Sealing()
+  const sealed = sender.seal('a password', recipient.publicKey)
+  expect(recipient.open(sealed)).toBe('a password')
+  expect(sender.seal('a password', recipient.publicKey).ciphertext).not.toBe(sealed.ciphertext)
+  expect(() => new Sealing().open(sealed)).toThrow(/authenticate/)
+  expect(() => recipient.open({ ...sealed, ciphertext: 'AAAA' })).toThrow(/authenticate/)
+})
+
+/** Returns a clock that only the test advances. */
+function stopClock() {
+  const clock = { nowMs: 0 }
+  const now = vi.spyOn(performance, 'now').mockImplementation(() => clock.nowMs)
+  onTestFinished(() => now.mockRestore())
+  return clock
+}
+
+test('volatile events wait for their own turns, but delay the channel by 100 ms at most', async () => {
+  const clock = stopClock()
+  const turns = new Turns()
+  async function countTurns(events: number, isVolatile: boolean): Promise<number> {
+    await turn()
+    const startMs = clock.nowMs
+    let isRunning = true
+    const busyTurn = (): void => {
+      if (!isRunning) return
+      clock.nowMs += 10
+      setImmediate(busyTurn)
+    }
+    setImmediate(busyTurn)
+    for (let event = 0; event < events; event++) await turns.waitFor(isVolatile)
+    isRunning = false
+    return (clock.nowMs - startMs) / 10
+  }
+  expect(await countTurns(1000, false)).toBe(0)
+  expect(await countTurns(1000, true)).toBe(10)
+  expect(await countTurns(4, true)).toBe(3)
+})
+
+/** Returns replies whose writes end only at `finishWrites`. `sent` has the names of the replies. */
+function heldReplies() {
+  const replies = new SocketReplies({})
+  const sent: string[] = []
+  const refusals: unknown[] = []
+  const writes: (() => void)[] = []
+  function add(name: string, count: number, timeoutMs = 60_000): void {
+    const reply: Reply = {
+      sockets: Array(count).fill(null),
+      timeoutMs,
+      encode: () => [name, null, '', []],
+      publish: () => new Promise<void>((resolve) => writes.push(resolve) && sent.push(name)),
+      refuse: (error) => refusals.push(error),
+    }
+    replies.add(reply)
+  }
+  async function finishWrites(): Promise<void> {
+    await until('a write', () => writes.length > 0)
+    for (const finish of writes.splice(0)) finish()
+    await turn()
+  }
+  return { add, sent, refusals, writes, finishWrites }
+}
+
+test('a burst of replies leaves in small rounds, in which a small reply overtakes large ones', async () => {
+  const { add, sent, writes, finishWrites } = heldReplies()
+  for (let reply = 0; reply < 20; reply++) add('large', 10_000)
+  add('small', 1)
+  for (let round = 0; round < 4; round++) {
+    await finishWrites()
+    expect(writes.length).toBeLessThanOrEqual(6)
+  }
+  expect(sent).toContain('small')
+})
+
+test('too many waiting replies are refused, until their requesters have given up', async () => {
+  const clock = stopClock()
+  const { add, sent, refusals, finishWrites } = heldReplies()
+  add('abandoned', 300_000, 5000)
+  add('refused', 101)
+  add('small', 100)
+  expect(refusals).toMatchObject([{ code: 'OVERLOADED' }])
+  clock.nowMs = 5001
+  await finishWrites()
+  add('later', 101)
+  await finishWrites()
+  expect(sent).toEqual(['abandoned', 'small', 'later'])
 })

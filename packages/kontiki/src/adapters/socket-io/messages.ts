@@ -3,8 +3,10 @@
  * deploy, so this format can only be extended.
  */
 import { types } from 'node:util'
+import { messageBytesMax } from '../../store-api/index.ts'
+import type { Sealed } from './sealing.ts'
 
-/** A message of socket.io-adapter's protocol. Heartbeats have no namespace and no data. */
+/** A message of socket.io-adapter's protocol. Heartbeats have no namespace. */
 export interface Message {
   readonly type: number
   readonly nsp?: string | undefined
@@ -17,7 +19,24 @@ export interface MessageData {
   readonly hasMore?: boolean
   /** The reason why a server could not send its response. */
   readonly problem?: string
+  /** The error code of that reason. */
+  readonly code?: string | undefined
+  /** The rooms and flags of a broadcast or a request. */
+  readonly opts?: PlainOptions
+  /** The key for which the sockets of a response must be encrypted. 0.6.0 sends none. */
+  readonly publicKey?: string
+  /** The envelope of the real response, encrypted. */
+  readonly sealed?: Sealed
+  /** Marks the heartbeats of a server that reads the result of `unescapeIfLarge`. 0.6.0 cannot. */
+  readonly readsUnescaped?: boolean
   readonly [field: string]: unknown
+}
+
+/** Socket.IO's `BroadcastOptions`, with arrays in place of sets. */
+export interface PlainOptions {
+  readonly rooms: readonly string[]
+  readonly except: readonly string[]
+  readonly flags?: { readonly volatile?: boolean; readonly timeout?: number } | undefined
 }
 
 type Path = (string | number)[]
@@ -26,11 +45,17 @@ type Path = (string | number)[]
 type Attachment = [path: Path, base64: string]
 
 /** A message in the channel. Servers that it is not meant for can skip it without decoding it. */
-export type Envelope = [from: string, to: string | null, json: string, attachments: Attachment[]]
+export type Envelope = [
+  from: string,
+  to: string | null,
+  json: string | object,
+  attachments: Attachment[],
+]
 
 /** Other programs can write to the channel too. */
 export function isEnvelope(value: unknown): value is Envelope {
-  return Array.isArray(value) && typeof value[2] === 'string' && Array.isArray(value[3])
+  if (!Array.isArray(value) || !Array.isArray(value[3])) return false
+  return typeof value[2] === 'string' || typeof value[2]?.type === 'number'
 }
 
 /** Encodes values as Socket.IO does for its clients: as JSON, with binary data beside it. */
@@ -40,8 +65,20 @@ export function encode(from: string, to: string | null, message: Message): Envel
   return [from, to, JSON.stringify(plain), attachments]
 }
 
+/**
+ * The channel escapes each quote of the JSON text. If that makes an envelope too large, this
+ * function returns one with the parsed value, which the channel encodes only once.
+ */
+export function unescapeIfLarge(envelope: Envelope): Envelope {
+  const [from, to, json, attachments] = envelope
+  // An escaped character of JSON text takes at most three bytes.
+  if (typeof json !== 'string' || 4 * json.length < messageBytesMax) return envelope
+  if (Buffer.byteLength(JSON.stringify(envelope)) <= messageBytesMax) return envelope
+  return [from, to, JSON.parse(json), attachments]
+}
+
 export function decode([, , json, attachments]: Envelope): Message {
-  const message = JSON.parse(json)
+  const message = typeof json === 'string' ? JSON.parse(json) : structuredClone(json)
   for (const [path, base64] of attachments) {
     let parent = message
     for (const [depth, key] of path.entries()) {

@@ -5,7 +5,7 @@
  */
 import type { BroadcastOptions, ClusterMessage, ClusterResponse, Room } from 'socket.io-adapter'
 import { Adapter, ClusterAdapter, MessageType } from './library.ts'
-import type { Message, MessageData } from './messages.ts'
+import type { Message, MessageData, PlainOptions } from './messages.ts'
 import type { Receiver, Relay } from './relay.ts'
 
 /** The parts of a Socket.IO namespace that the adapter reads. */
@@ -14,22 +14,29 @@ export interface Namespace {
   readonly server: { readonly _opts?: { readonly connectionStateRecovery?: unknown } }
 }
 
-/** The default of Socket.IO's own adapters. */
-const requestTimeoutMs = 5000
+/** The parts of a Socket.IO socket that `fetchSockets` returns in other servers. */
+interface LocalSocket {
+  readonly id: string
+  readonly handshake: { readonly sessionStore?: unknown }
+  readonly rooms: ReadonlySet<Room>
+  readonly data: unknown
+}
 
-/** A message holds this many sockets even if each has 8 KB of headers and data. */
-const socketsPerMessage = 100
+/** The default of Socket.IO's own adapters. */
+export const defaultRequestTimeoutMs = 5000
 
 /** The methods that act only on this server's clients. */
 const local = Adapter.prototype
 
 export class NamespaceAdapter extends ClusterAdapter implements Receiver {
   readonly #relay: Relay
+  readonly #requestTimeoutMs: number
   #countsOnlyItself = false
 
-  constructor(namespace: Namespace, relay: Relay) {
+  constructor(namespace: Namespace, relay: Relay, requestTimeoutMs: number) {
     super(namespace)
     this.#relay = relay
+    this.#requestTimeoutMs = requestTimeoutMs
     relay.attach(namespace.name, this)
   }
 
@@ -42,10 +49,15 @@ export class NamespaceAdapter extends ClusterAdapter implements Receiver {
       this.#countsOnlyItself = false
       return 1
     }
-    return 1 + (await this.#relay.countPeers(requestTimeoutMs))
+    return 1 + (await this.#relay.countPeers(this.#requestTimeoutMs))
   }
 
-  receive(from: string, { type, nsp, data }: Message): void {
+  receive(from: string, message: Message): void {
+    const { type, nsp, data } = message
+    if (type === MessageType.FETCH_SOCKETS) {
+      void this.#respondWithSockets(from, message)
+      return
+    }
     try {
       this.onMessage({ uid: from, type, nsp, data } as ClusterMessage)
     } catch (error) {
@@ -96,7 +108,7 @@ export class NamespaceAdapter extends ClusterAdapter implements Receiver {
       return Promise.resolve()
     }
     const request = this.#message(MessageType.SERVER_SIDE_EMIT, { packet: packet.slice(0, -1) })
-    return this.#relay.ask(request, requestTimeoutMs).then(({ error, responses }) => {
+    return this.#relay.ask(request, this.#requestTimeoutMs).then(({ error, responses }) => {
       const answers = responses.filter((one) => !one.isAbsent).map((one) => one.packet)
       acknowledge(error, answers)
     })
@@ -105,8 +117,10 @@ export class NamespaceAdapter extends ClusterAdapter implements Receiver {
   override async fetchSockets(options: BroadcastOptions): Promise<unknown[]> {
     const own = local.fetchSockets.call(this, options)
     if (options.flags?.local) return own
-    const request = this.#message(MessageType.FETCH_SOCKETS, { opts: toPlain(options) })
-    const timeoutMs = options.flags?.timeout || requestTimeoutMs
+    const timeoutMs = options.flags?.timeout || this.#requestTimeoutMs
+    const opts = toPlain({ ...options, flags: { timeout: timeoutMs } })
+    const { publicKey } = this.#relay
+    const request = this.#message(MessageType.FETCH_SOCKETS, { opts, publicKey })
     const { error, responses } = await this.#relay.ask(request, timeoutMs)
     if (error !== null) throw error
     return [...(await own), ...responses.flatMap(({ sockets }) => sockets)]
@@ -120,15 +134,15 @@ export class NamespaceAdapter extends ClusterAdapter implements Receiver {
   }
 
   protected doPublishResponse(to: string, { type, data }: ClusterResponse): Promise<void> {
-    if (!('sockets' in data)) return this.#relay.respond(to, this.#message(type, data))
-    const parts: Message[] = []
-    let start = 0
-    for (; data.sockets.length - start > socketsPerMessage; start += socketsPerMessage) {
-      const sockets = data.sockets.slice(start, start + socketsPerMessage)
-      parts.push(this.#message(type, { ...data, sockets, hasMore: true }))
-    }
-    const last = this.#message(type, { ...data, sockets: data.sockets.slice(start) })
-    return this.#relay.respond(to, last, parts)
+    return this.#relay.respond(to, this.#message(type, data))
+  }
+
+  async #respondWithSockets(to: string, request: Message): Promise<void> {
+    const { rooms, except, flags } = request.data?.opts ?? {}
+    const options = { rooms: new Set(rooms), except: new Set(except) }
+    const sockets: LocalSocket[] = await local.fetchSockets.call(this, options)
+    const timeoutMs = flags?.timeout || defaultRequestTimeoutMs
+    this.#relay.respondWithSockets(to, request, sockets.map(detailsOf), timeoutMs)
   }
 
   #forward(type: number, options: BroadcastOptions, data: MessageData): void {
@@ -141,6 +155,12 @@ export class NamespaceAdapter extends ClusterAdapter implements Receiver {
   }
 }
 
-function toPlain({ rooms, except, flags }: BroadcastOptions): object {
+/** Leaves out express-session's store, as Socket.IO's own adapters do: it can contain cycles. */
+function detailsOf({ id, handshake, rooms, data }: LocalSocket): object {
+  const { sessionStore: _, ...plainHandshake } = handshake
+  return { id, handshake: plainHandshake, rooms: [...rooms], data }
+}
+
+function toPlain({ rooms, except, flags }: BroadcastOptions): PlainOptions {
   return { rooms: [...rooms], except: [...(except ?? [])], flags }
 }

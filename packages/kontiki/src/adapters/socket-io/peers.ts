@@ -25,19 +25,34 @@ interface Request {
   missing: Set<string> | null
 }
 
+/** A broadcast that waits for acknowledgements. */
+interface Broadcast {
+  /** Called for each counted peer that is removed before it has reported its number of clients. */
+  readonly onAbsent: () => void
+  /** The peers that Socket.IO has counted; null until the peers are known. */
+  counted: Set<string> | null
+  /** The peers that have reported their number of clients. */
+  readonly reported: Set<string>
+}
+
 export class Peers {
   /** For each peer, the value of `#heartbeats` at its last message. */
   readonly #lastSeen = new Map<string, number>()
   readonly #requests = new Map<string, Request>()
   readonly #outcomes = new Set<Promise<Outcome>>()
-  /** For each broadcast that waits for acknowledgements, the peers that Socket.IO has counted. */
-  readonly #counted = new Map<string | undefined, ReadonlySet<string>>()
+  readonly #broadcasts = new Map<string | undefined, Broadcast>()
+  /** The peers that read only escaped envelopes. */
+  readonly #earlierReleases = new Set<string>()
   readonly #onDiscovered = new Set<() => void>()
   #heartbeats = 0
   #isDiscovered = false
 
   get count(): number {
     return this.#lastSeen.size
+  }
+
+  get allReadUnescaped(): boolean {
+    return this.#earlierReleases.size === 0
   }
 
   /** Resolves with the number of peers as soon as they are known, or after the timeout. */
@@ -59,28 +74,41 @@ export class Peers {
    * servers. So the response of one that is starting or leaving would cause a timeout, or would
    * take the place of another server's response.
    */
-  expectAcknowledgements(requestId: string, timeoutMs: number | undefined): void {
-    if (!this.#isDiscovered) return
-    this.#counted.set(requestId, new Set(this.#lastSeen.keys()))
-    setTimeout(() => this.#counted.delete(requestId), timeoutMs).unref()
+  expectAcknowledgements(
+    requestId: string,
+    timeoutMs: number | undefined,
+    onAbsent: () => void,
+  ): void {
+    const counted = this.#isDiscovered ? new Set(this.#lastSeen.keys()) : null
+    this.#broadcasts.set(requestId, { onAbsent, counted, reported: new Set() })
+    setTimeout(() => this.#broadcasts.delete(requestId), timeoutMs).unref()
   }
 
   isCounted(peer: string, requestId: string | undefined): boolean {
-    return (this.#counted.get(requestId) ?? this.#lastSeen).has(peer)
+    return (this.#broadcasts.get(requestId)?.counted ?? this.#lastSeen).has(peer)
   }
 
-  add(peer: string): void {
+  receiveClientCount(peer: string, requestId: string | undefined): void {
+    this.#broadcasts.get(requestId)?.reported.add(peer)
+  }
+
+  add(peer: string, readsUnescaped: boolean): void {
     this.#lastSeen.set(peer, this.#heartbeats)
+    if (!readsUnescaped) this.#earlierReleases.add(peer)
   }
 
   /** Does not add the peer, because a closed server can still broadcast. */
   refresh(peer: string): void {
-    if (this.#lastSeen.has(peer)) this.add(peer)
+    if (this.#lastSeen.has(peer)) this.#lastSeen.set(peer, this.#heartbeats)
   }
 
   remove(peer: string): void {
     this.#lastSeen.delete(peer)
+    this.#earlierReleases.delete(peer)
     for (const request of this.#requests.values()) stopWaitingFor(peer, request)
+    for (const { counted, reported, onAbsent } of this.#broadcasts.values()) {
+      if (!reported.has(peer) && counted?.delete(peer)) onAbsent()
+    }
   }
 
   countOwnHeartbeat(): void {
@@ -113,7 +141,7 @@ export class Peers {
     const request = this.#requests.get(response.requestId ?? '')
     if (!request?.missing?.has(peer)) return
     if (response.problem !== undefined) {
-      request.end(new Error(`another instance could not send its response: ${response.problem}`))
+      request.end(errorOfResponse(response))
       return
     }
     request.responses.push(response)
@@ -127,12 +155,17 @@ export class Peers {
 
   /** Forgets all peers. Open and later requests end with the responses that they have. */
   close(): void {
+    // A broadcast may not have reached the peers, so it must time out instead of succeeding.
+    this.#broadcasts.clear()
     for (const peer of this.#lastSeen.keys()) this.remove(peer)
     if (!this.#isDiscovered) this.#endDiscovery()
   }
 
   #endDiscovery(): void {
     this.#isDiscovered = true
+    for (const broadcast of this.#broadcasts.values()) {
+      broadcast.counted = new Set(this.#lastSeen.keys())
+    }
     for (const end of this.#onDiscovered) end()
     for (const [id, request] of this.#requests) this.#send(id, request)
   }
@@ -142,6 +175,12 @@ export class Peers {
     if (request.missing.size === 0) request.end(null)
     else request.send(id).catch(request.end)
   }
+}
+
+/** Returns the error for a response that has only the reason why it could not be sent. */
+export function errorOfResponse({ problem, code }: MessageData): Error {
+  const error = new Error(`another instance could not send its response: ${problem}`)
+  return code === undefined ? error : Object.assign(error, { code })
 }
 
 function stopWaitingFor(peer: string, request: Request): void {

@@ -8,8 +8,19 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { withoutRequestSpans } from '../../library/index.ts'
 import type { Channel } from '../../store-api/index.ts'
 import { MessageType } from './library.ts'
-import { decode, type Envelope, encode, isEnvelope, type Message } from './messages.ts'
-import { type Outcome, Peers } from './peers.ts'
+import {
+  decode,
+  type Envelope,
+  encode,
+  isEnvelope,
+  type Message,
+  type MessageData,
+  unescapeIfLarge,
+} from './messages.ts'
+import { errorOfResponse, type Outcome, Peers } from './peers.ts'
+import { Sealing } from './sealing.ts'
+import { SocketReplies } from './socket-replies.ts'
+import { Turns } from './turns.ts'
 
 const heartbeatMs = 1000
 
@@ -21,9 +32,11 @@ const resubscribeMs = 1000
 /** The longest time for which closing waits for the last messages and responses. */
 const closeTimeoutMs = 2000
 
+const heartbeatData = { readsUnescaped: true }
+
 /** Identifies our own heartbeats, so that our other messages need not be decoded. */
-const heartbeats = [MessageType.INITIAL_HEARTBEAT, MessageType.HEARTBEAT].map((type) => {
-  return JSON.stringify({ type })
+const heartbeats: unknown[] = [MessageType.INITIAL_HEARTBEAT, MessageType.HEARTBEAT].map((type) => {
+  return JSON.stringify({ type, data: heartbeatData })
 })
 
 /** The responses of a server without the namespace, by the type of the request. */
@@ -46,15 +59,24 @@ export class Relay {
   readonly #peers = new Peers()
   readonly #namespaces = new Map<string | undefined, Receiver>()
   readonly #stop = new AbortController()
+  readonly #sealing = new Sealing()
+  readonly #turns = new Turns()
+  readonly #replies: SocketReplies
   readonly #channel: Channel<Envelope>
   readonly #report: (error: unknown) => void
   #isLeaving = false
 
   constructor(channel: Channel<Envelope>, onError: (error: Error) => void) {
     this.#channel = channel
+    this.#replies = new SocketReplies(channel)
     this.#report = (error) => queueMicrotask(() => onError(error as Error))
     void this.#listen()
     void this.#sendHeartbeats()
+  }
+
+  /** The key for which other servers encrypt their sockets. */
+  get publicKey(): string {
+    return this.#sealing.publicKey
   }
 
   countPeers(timeoutMs: number): Promise<number> {
@@ -86,7 +108,14 @@ export class Relay {
   /** Sends a broadcast. Its namespace receives the acknowledgements of the current peers. */
   sendWithAck(message: Message, timeoutMs: number | undefined): void {
     this.send(message)
-    this.#peers.expectAcknowledgements(message.data?.requestId ?? '', timeoutMs)
+    const { nsp } = message
+    const requestId = message.data?.requestId ?? ''
+    // Socket.IO waits for a count from each server, so an absent server reports no clients.
+    this.#peers.expectAcknowledgements(requestId, timeoutMs, () => {
+      const data = { requestId, clientCount: 0 }
+      const count = { type: MessageType.BROADCAST_CLIENT_COUNT, nsp, data }
+      this.#namespaces.get(nsp)?.receive('absent', count)
+    })
   }
 
   /** Sends a request to all peers, and collects their responses. */
@@ -96,19 +125,58 @@ export class Relay {
     }, timeoutMs)
   }
 
-  /** Sends a response, after its earlier parts. If that fails, the peer receives the reason. */
-  async respond(to: string, last: Message, earlier: readonly Message[] = []): Promise<void> {
+  /** Sends a response. If that fails, the peer receives the reason. */
+  async respond(to: string, response: Message): Promise<void> {
     try {
-      for (const part of [...earlier, last]) await this.#publishUntraced(to, part)
+      await this.#publishUntraced(to, response)
     } catch (error) {
       this.#report(error)
-      const data = { requestId: last.data?.requestId, problem: String(error) }
-      await this.#publishUntraced(to, { type: last.type, data }).catch(() => {})
+      await this.#refuse(to, response, error)
+    }
+  }
+
+  /** Answers `fetchSockets`. Handshakes contain credentials, so they are encrypted if possible. */
+  respondWithSockets(
+    to: string,
+    request: Message,
+    sockets: readonly unknown[],
+    timeoutMs: number,
+  ): void {
+    const { requestId, publicKey } = request.data ?? {}
+    const responseWith = (data: MessageData): Message => {
+      const type = MessageType.FETCH_SOCKETS_RESPONSE
+      return { type, nsp: request.nsp, data: { requestId, ...data } }
+    }
+    this.#replies.add({
+      sockets,
+      timeoutMs,
+      encode: (part) => {
+        const plain = encode(this.#id, to, responseWith(part))
+        if (publicKey === undefined || sockets.length === 0) return plain
+        const sealed = this.#sealing.seal(JSON.stringify(plain), publicKey)
+        return encode(this.#id, to, responseWith({ sealed }))
+      },
+      publish: (envelope) => withoutRequestSpans(() => this.#channel.publish(envelope)),
+      refuse: (error) => void this.#refuse(to, responseWith({}), error),
+    })
+  }
+
+  /** Sends the reason why a response could not be sent. */
+  async #refuse(to: string, { type, data }: Message, error: unknown): Promise<void> {
+    const code = (error as { code?: string } | null)?.code
+    const reason = { requestId: data?.requestId, problem: String(error), code }
+    try {
+      await this.#publishUntraced(to, { type, data: reason })
+    } catch (failure) {
+      this.#report(failure)
     }
   }
 
   #publish(to: string | null, message: Message): Promise<unknown> {
-    return this.#channel.publish(encode(this.#id, to, message))
+    const envelope = encode(this.#id, to, message)
+    return this.#channel.publish(
+      this.#peers.allReadUnescaped ? unescapeIfLarge(envelope) : envelope,
+    )
   }
 
   /** Sends a message that the program has not asked for, and that would begin a trace. */
@@ -120,7 +188,7 @@ export class Relay {
   async #sendHeartbeat(type: number, to: string | null = null): Promise<boolean> {
     if (this.#isLeaving) return false
     try {
-      await this.#publishUntraced(to, { type })
+      await this.#publishUntraced(to, { type, data: heartbeatData })
       return true
     } catch {
       return false
@@ -145,7 +213,7 @@ export class Relay {
       try {
         for await (const { id, message } of this.#channel.subscribe({ after, signal })) {
           after = id
-          if (isEnvelope(message)) this.#receive(message)
+          if (isEnvelope(message)) await this.#receive(message)
         }
       } catch (error) {
         const { code } = error as { code?: string }
@@ -161,36 +229,40 @@ export class Relay {
     this.#close()
   }
 
-  #receive(envelope: Envelope): void {
+  async #receive(envelope: Envelope): Promise<void> {
     const [from, to, json] = envelope
     if (from === this.#id) {
       if (to === null && heartbeats.includes(json)) this.#peers.countOwnHeartbeat()
       return
     }
     this.#peers.refresh(from)
-    if (to === null || to === this.#id) this.#dispatch(from, decode(envelope))
+    if (to !== null && to !== this.#id) return
+    const message = decode(envelope)
+    if (message.type === MessageType.BROADCAST) {
+      await this.#turns.waitFor(message.data?.opts?.flags?.volatile === true)
+    }
+    this.#dispatch(from, message)
   }
 
   #dispatch(from: string, message: Message): void {
     switch (message.type) {
       case MessageType.INITIAL_HEARTBEAT:
-        this.#peers.add(from)
+        this.#peers.add(from, message.data?.readsUnescaped === true)
         void this.#sendHeartbeat(MessageType.HEARTBEAT, from)
         break
       case MessageType.HEARTBEAT:
-        this.#peers.add(from)
+        this.#peers.add(from, message.data?.readsUnescaped === true)
         break
       case MessageType.ADAPTER_CLOSE:
         this.#peers.remove(from)
         break
       case MessageType.FETCH_SOCKETS_RESPONSE:
       case MessageType.SERVER_SIDE_EMIT_RESPONSE:
-        this.#peers.receiveResponse(from, message.data ?? {})
+        this.#peers.receiveResponse(from, this.#opened(message.data ?? {}))
         break
       case MessageType.BROADCAST_CLIENT_COUNT:
       case MessageType.BROADCAST_ACK:
-        if (!this.#peers.isCounted(from, message.data?.requestId)) break
-        this.#namespaces.get(message.nsp)?.receive(from, message)
+        this.#receiveAcknowledgement(from, message)
         break
       default: {
         const receiver = this.#namespaces.get(message.nsp)
@@ -198,6 +270,30 @@ export class Relay {
         else receiver.receive(from, message)
       }
     }
+  }
+
+  /** Decrypts a response if necessary. A failure ends only its own request. */
+  #opened(response: MessageData): MessageData {
+    if (response.sealed === undefined) return response
+    try {
+      return decode(JSON.parse(this.#sealing.open(response.sealed))).data ?? {}
+    } catch (error) {
+      return { requestId: response.requestId, problem: `it cannot be decrypted: ${error}` }
+    }
+  }
+
+  #receiveAcknowledgement(from: string, message: Message): void {
+    const { type, nsp, data = {} } = message
+    if (!this.#peers.isCounted(from, data.requestId)) return
+    if (data.problem !== undefined) {
+      // Socket.IO accepts no error here, so the broadcast will time out.
+      this.#report(errorOfResponse(data))
+      return
+    }
+    if (type === MessageType.BROADCAST_CLIENT_COUNT) {
+      this.#peers.receiveClientCount(from, data.requestId)
+    }
+    this.#namespaces.get(nsp)?.receive(from, message)
   }
 
   /** A dynamic namespace exists only on some servers, but a request waits for all of them. */

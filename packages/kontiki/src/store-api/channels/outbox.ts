@@ -17,7 +17,8 @@ import { encodeBatch, keyTtlMs, messageId } from './layout.ts'
 import { MessageSpace } from './space.ts'
 import { StallDiagnosis } from './stall.ts'
 
-const messageBytesMax = 1024 * 1024
+/** The limit for the JSON of one message. */
+export const messageBytesMax: number = 1024 * 1024
 
 /** The limits for the unconfirmed messages of all channels together. */
 const pendingMax = { count: 100_000, bytes: 32 * 1024 * 1024 }

@@ -1,0 +1,52 @@
+/** The adapter of 0.6.0 and the current one on one channel, as during a deploy. */
+import { join } from 'node:path'
+import { expect, test } from 'vitest'
+import { waitFor } from '../../../../test/harness/waiting.ts'
+import { installRelease } from '../../../../test/releases/libraries.ts'
+import { openMemoryStore, startServer, waitForPeers } from './servers.ts'
+
+async function startBothReleases() {
+  const path = join(installRelease('0.6.0'), 'packages/kontiki/dist/adapters/socket-io.js')
+  const { createAdapter } = await import(path)
+  const store = await openMemoryStore()
+  const earlier = await startServer(store, {}, createAdapter)
+  const current = await startServer(store)
+  await waitForPeers(earlier, current)
+  return { store, earlier, current }
+}
+
+test('broadcasts, acknowledgements and requests work in both directions', async () => {
+  const { earlier, current } = await startBothReleases()
+  for (const [from, to] of [
+    [earlier, current],
+    [current, earlier],
+  ] as const) {
+    const options = { auth: { token: 'abc' } }
+    const added = await Promise.all(Array.from({ length: 120 }, () => to.connect('/', options)))
+    const room = `guests of ${to.socket.id}`
+    for (const { socket } of added) socket.join(room)
+    const sockets = await from.io.in(room).timeout(60_000).fetchSockets()
+    expect(sockets.map(({ handshake }) => handshake.auth)).toEqual(added.map(() => options.auth))
+
+    to.client.on('ask', (data, answer) => answer(data))
+    const asked = from.io.to(to.socket.id).timeout(60_000).emitWithAck('ask', Buffer.from('hi'))
+    expect(await asked).toEqual([Buffer.from('hi')])
+    to.io.on('double', (number, answer) => answer(2 * number))
+    expect(await from.io.serverSideEmitWithAck('double', 21)).toEqual([42])
+  }
+  expect([...earlier.errors, ...current.errors]).toEqual([])
+})
+
+test('a broadcast that 0.6.0 could not read is refused until that server has left', async () => {
+  const { store, earlier, current } = await startBothReleases()
+  const quotes = '"'.repeat(500_000)
+  current.io.emit('text', quotes)
+  await waitFor('the refusal', () => current.errors.length > 0)
+  await earlier.io.close()
+  await waitForPeers(current)
+  const replacement = await startServer(store)
+  await waitForPeers(current, replacement)
+  current.io.emit('text', quotes)
+  expect((await replacement.received(1))[0]?.[1]).toHaveLength(quotes.length)
+  expect(current.errors).toMatchObject([{ code: 'TOO_LARGE' }])
+})
