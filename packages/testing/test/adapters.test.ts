@@ -212,7 +212,7 @@ describe('the store for express-rate-limit', () => {
     expect((await limiter.increment('client')).totalHits).toBe(1)
   })
 
-  test('stops at 0 when the refunds of an earlier window arrive, also at the same time', async () => {
+  test('stops at 0 when refunds of an earlier window arrive together', async () => {
     const { ada, bob } = open()
     const [one, other] = [limiterOf(ada), limiterOf(bob)]
     await one.increment('client')

@@ -99,7 +99,7 @@ function stopClock() {
   return clock
 }
 
-test('volatile events wait for their own turns, but delay the channel by 100 ms at most', async () => {
+test('volatile events get their own turns, for 100 ms at most', async () => {
   const clock = stopClock()
   const turns = new Turns()
   async function countTurns(events: number, isVolatile: boolean): Promise<number> {
@@ -145,7 +145,7 @@ function heldReplies() {
   return { add, sent, refusals, writes, finishWrites }
 }
 
-test('a burst of replies leaves in small rounds, in which a small reply overtakes large ones', async () => {
+test('replies leave in small rounds, and a small reply overtakes large ones', async () => {
   const { add, sent, writes, finishWrites } = heldReplies()
   for (let reply = 0; reply < 20; reply++) add('large', 10_000)
   add('small', 1)
