@@ -156,6 +156,13 @@ test('replies leave in small rounds, and a small reply overtakes large ones', as
   expect(sent).toContain('small')
 })
 
+test('replies that have begun are completed before the next ones begin', async () => {
+  const { add, sent, finishWrites } = heldReplies()
+  for (let reply = 0; reply < 100; reply++) add(`reply ${reply}`, 300)
+  for (let round = 0; round < 2; round++) await finishWrites()
+  expect(sent.filter((name) => name === 'reply 0')).toHaveLength(3)
+})
+
 test('too many waiting replies are refused, until their requesters have given up', async () => {
   const clock = stopClock()
   const { add, sent, refusals, finishWrites } = heldReplies()

@@ -11,7 +11,7 @@ import type { Envelope, MessageData } from './messages.ts'
 /** A message holds this many sockets even if each has 8 KB of headers and data. */
 const socketsPerMessage = 100
 
-/** A round ends with the message that reaches one of these limits. */
+/** The share of a round for small replies, and for large ones. The last message may exceed it. */
 const roundMax = { sockets: 500, bytes: 256 * 1024 }
 
 /** The limit for the sockets of all unsent replies. A single reply may exceed it. */
@@ -54,7 +54,11 @@ interface Part {
 
 export class SocketReplies {
   readonly #space: MessageSpace | null
-  readonly #waiting = new Fifo<Pending>()
+  /** The replies with one message. In their own queue, they do not wait for large ones. */
+  readonly #small = new Fifo<Pending>()
+  readonly #large = new Fifo<Pending>()
+  /** The partly sent replies. They go first, or a burst would spend the budget on fragments. */
+  readonly #started = new Fifo<Pending>()
   #waitingSockets = 0
   #isSending = false
 
@@ -71,14 +75,15 @@ export class SocketReplies {
       return
     }
     this.#waitingSockets += count
-    this.#waiting.push({ reply, deadlineMs: performance.now() + reply.timeoutMs, next: 0 })
+    const queue = isLarge ? this.#large : this.#small
+    queue.push({ reply, deadlineMs: performance.now() + reply.timeoutMs, next: 0 })
     if (!this.#isSending) void this.#sendAll()
   }
 
   async #sendAll(): Promise<void> {
     this.#isSending = true
-    while (this.#waiting.first !== undefined) {
-      const parts = this.#takeRound()
+    while (this.#small.length + this.#started.length + this.#large.length > 0) {
+      const parts = [...this.#take([this.#small]), ...this.#take([this.#started, this.#large])]
       const bytes = parts.reduce((sum, part) => sum + part.bytes, 0)
       try {
         if (bytes > 0) await this.#space?.refresh(bytes)
@@ -90,13 +95,14 @@ export class SocketReplies {
     this.#isSending = false
   }
 
-  /** Takes one message from each of the next replies, so a large reply delays no small one. */
-  #takeRound(): Part[] {
+  /** Takes one message from each of the next replies of these queues. */
+  #take(queues: readonly Fifo<Pending>[]): Part[] {
     const parts: Part[] = []
     let roundSockets = 0
     let roundBytes = 0
-    for (let pending = this.#waiting.first; pending; pending = this.#waiting.first) {
-      this.#waiting.shift()
+    while (roundSockets < roundMax.sockets && roundBytes < roundMax.bytes) {
+      const pending = queues.find((queue) => queue.length > 0)?.shift()
+      if (pending === undefined) break
       if (performance.now() > pending.deadlineMs) {
         this.#forget(pending)
         continue
@@ -113,7 +119,6 @@ export class SocketReplies {
         this.#refuse(pending, error)
       }
       roundSockets += Math.max(sockets.length, 1)
-      if (roundSockets >= roundMax.sockets || roundBytes >= roundMax.bytes) break
     }
     return parts
   }
@@ -127,7 +132,7 @@ export class SocketReplies {
       this.#refuse(pending, error)
       return
     }
-    if (pending.next < pending.reply.sockets.length) this.#waiting.push(pending)
+    if (pending.next < pending.reply.sockets.length) this.#started.push(pending)
     else this.#forget(pending)
   }
 
