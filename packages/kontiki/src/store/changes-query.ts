@@ -13,7 +13,13 @@ import {
   type KeyValue,
   type StoreResult,
 } from './requests.ts'
-import { defaultWatch, examinedChangesMax, type Watch, type Watches } from './watch.ts'
+import {
+  defaultWatch,
+  examinedChangesMax,
+  nextToExamine,
+  type Watch,
+  type Watches,
+} from './watch.ts'
 
 /** A result has at most this many bytes, or only one change. So it fits into a message. */
 const changesBytesMax = 256 * 1024
@@ -80,7 +86,7 @@ export class ChangesQuery {
     this.#onReady = ready
     this.#watch = watches.open({ ...defaultWatch, keys, fromRevision: from.revision }, ready)
     this.#compactRevision = watches.compactRevision
-    watches.onCompaction.add(ready)
+    watches.renewals.add(ready)
   }
 
   /**
@@ -109,7 +115,7 @@ export class ChangesQuery {
 
   close(): void {
     this.#watch.close()
-    this.#parts.watches.onCompaction.delete(this.#onReady)
+    this.#parts.watches.renewals.delete(this.#onReady)
   }
 
   *#read(first: number): Steps<StoreResult> {
@@ -121,7 +127,7 @@ export class ChangesQuery {
     let [revision, skip] = [first, marked === undefined ? 0 : from.skip]
     let [bytes, examined] = [0, 0]
     let address = marked ?? records.locate(first)
-    for (; address !== 0; address = records.published(records.after(address)), examined++) {
+    for (; address !== 0; address = nextToExamine(records, keys, address), examined++) {
       if (records.modRevision(address) !== revision) {
         revision = records.modRevision(address)
         skip = 0

@@ -324,6 +324,17 @@ export class Records {
     ] as number
   }
 
+  /**
+   * Returns the change of the same key after this one; 0 if there is none, or if it is pending.
+   * `address` must not be compacted.
+   */
+  next(address: Address): Address {
+    const { words } = this.blockOf(address)
+    const next = words[2 * (address & blockOffsetMask) + nextAddressOffset] as number
+    if (next === 0 || this.#firstPending === 0) return next
+    return this.modRevision(next) < this.modRevision(this.#firstPending) ? next : 0
+  }
+
   /** Like `previous`, but skips the key's other changes in the same revision (see `isLax`). */
   previousInEarlierRevision(address: Address): Address {
     const revision = this.modRevision(address)

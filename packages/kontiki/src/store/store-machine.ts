@@ -176,7 +176,7 @@ export class StoreMachine implements ByteMachine {
     this.features.atBootstrap = [accessFeature, etcdRulesFeature, expiryFeature, refundsFeature]
     this.#sizes = sizes
     this.#keySpace = new KeySpace(sizes.blockUnits, sizes.leafKeys)
-    this.watches = new Watches(this.#keySpace.records)
+    this.watches = new Watches(this.#keySpace.records, (key) => this.#keySpace.latest(key))
   }
 
   /** The URLs at which clients reach each server, as far as the servers have published them. */

@@ -76,7 +76,8 @@ export class StoreUpkeep {
       for (const command of commands) host.propose(command, () => waiting--)
       expire()
       if (isTick && host.warn) this.#warnings.check(now, this.#machine.describe(), host.warn)
-      const isBehind = free() || this.#machine.hasLeasesDue
+      const isRenewing = this.#machine.watches.renewals.wakeDue(now)
+      const isBehind = free() || this.#machine.hasLeasesDue || isRenewing
       cancel = host.after(isBehind ? 1 : everyMs, () => next(isBehind))
     }
     let cancel = host.after(everyMs, () => next())

@@ -11,6 +11,7 @@ import { latin1Decode } from '../base/bytes.ts'
 import { defineLimit, type Limit } from '../base/limits.ts'
 import { LongArray } from '../base/long-array.ts'
 import { type Pace, type Steps, workOfBytes } from '../base/steps.ts'
+import { PositionRenewals } from './position-renewals.ts'
 import { type Address, type Records, sizeOfChange } from './records.ts'
 import {
   contains,
@@ -74,6 +75,18 @@ const searchingMessage = { kind: 'searching' } as const
 
 /** How many changes one call of `take` examines: about a millisecond. */
 export const examinedChangesMax: Limit = defineLimit('watch.examinedChangesMax', 10_000, 3)
+
+/** A watch of one key finds its start among this many of the key's latest changes. */
+const ownChangesMax = defineLimit('watch.ownChangesMax', 1000, 2)
+
+/**
+ * Returns the next published change that a reader of `keys` must examine; 0 if there is none. From
+ * a change of a single key, a link leads past the changes of all other keys.
+ */
+export function nextToExamine(records: Records, keys: KeyRange, address: Address): Address {
+  if (keys.kind === 'key' && contains(keys, records.key(address))) return records.next(address)
+  return records.published(records.after(address))
+}
 
 /** The value of `#nextRevision` while a watch has nothing to report. */
 const upToDateRevision = Infinity
@@ -185,7 +198,7 @@ export class Watch {
       revision = itsRevision
       if (this.#shouldReport(this.#nextAddress))
         changes.add(records, this.#nextAddress, this.#previous(this.#nextAddress))
-      this.#nextAddress = records.published(records.after(this.#nextAddress))
+      this.#nextAddress = nextToExamine(records, this.request.keys, this.#nextAddress)
     }
     this.#nextRevision =
       this.#nextAddress === 0 ? upToDateRevision : records.modRevision(this.#nextAddress)
@@ -202,7 +215,7 @@ export class Watch {
     if (this.#nextRevision < compactRevision) return true
     for (let examined = 0; examined < examinedChangesMax() && !this.isUpToDate; examined++) {
       if (this.#shouldReport(this.#nextAddress)) break
-      this.#nextAddress = records.published(records.after(this.#nextAddress))
+      this.#nextAddress = nextToExamine(records, this.request.keys, this.#nextAddress)
       this.#nextRevision =
         this.#nextAddress === 0 ? upToDateRevision : records.modRevision(this.#nextAddress)
     }
@@ -245,9 +258,29 @@ export class Watch {
   #locateNextChange(): void {
     const { records, revision, compactRevision } = this.#watches
     if (this.#nextRevision < compactRevision) return
-    this.#nextAddress =
-      this.#nextRevision > revision ? 0 : records.published(records.locate(this.#nextRevision))
+    const own = this.#nextRevision > revision ? 0 : this.#firstChangeOfKey()
+    this.#nextAddress = own ?? records.published(records.locate(this.#nextRevision))
     if (this.#nextAddress === 0) this.#nextRevision = upToDateRevision
+    else if (own !== null) this.#nextRevision = records.modRevision(own)
+  }
+
+  /**
+   * Searches the changes of a single key backwards for the first one to report. Returns 0 if there
+   * is none, and null if the whole history must be searched.
+   */
+  #firstChangeOfKey(): Address | null {
+    const { keys } = this.request
+    const { records, revision, compactRevision, latestChangeOf } = this.#watches
+    // The link from a change at the compaction's revision to its predecessor is not valid.
+    if (keys.kind !== 'key' || this.#nextRevision === compactRevision) return null
+    let first: Address = 0
+    let address = latestChangeOf(keys.key)
+    for (let examined = 0; examined < ownChangesMax(); examined++) {
+      if (address === 0 || records.modRevision(address) < this.#nextRevision) return first
+      if (records.modRevision(address) <= revision) first = address
+      address = records.previous(address)
+    }
+    return null
   }
 
   #shouldReport(address: Address): boolean {
@@ -286,9 +319,14 @@ export class Watches {
   readonly #openedDuringPrepare = new Set<Watch>()
   /** Listeners for compactions. While they run, watches can still read the compacted changes. */
   readonly onCompaction: Set<() => void> = new Set()
+  /** The waiting queries of clients, which must get a newer position after each compaction. */
+  readonly renewals: PositionRenewals = new PositionRenewals()
+  /** Returns a key's latest record, which can be a deletion or pending; 0 if there is none. */
+  readonly latestChangeOf: (key: Uint8Array) => Address
 
-  constructor(records: Records) {
+  constructor(records: Records, latestChangeOf: (key: Uint8Array) => Address) {
     this.#records = records
+    this.latestChangeOf = latestChangeOf
   }
 
   get records(): Records {
@@ -382,6 +420,7 @@ export class Watches {
   compacted(compactRevision: number): void {
     for (const listener of this.onCompaction) listener()
     this.#compactRevision = compactRevision
+    this.renewals.compacted()
   }
 
   /** Called when a snapshot has replaced the store. */

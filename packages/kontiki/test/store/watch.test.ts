@@ -74,10 +74,51 @@ describe('watches', () => {
     const machine = new StoreMachine()
     for (let change = 0; change < 25_000; change++) run(machine, put('a'))
     run(machine, put('b'))
-    const from = { ...defaultWatch, fromRevision: 1, keys: key('b') }
+    const from = { ...defaultWatch, fromRevision: 1, keys: prefix('b') }
     const watch = machine.watches.open(from, () => {})
     const kinds: (WatchMessage['kind'] | undefined)[] = [1, 2, 3, 4].map(() => watch.take()?.kind)
     expect(kinds).toEqual(['searching', 'searching', 'changes', undefined])
+  })
+
+  test('of one key do not examine the changes of other keys', () => {
+    const machine = new StoreMachine()
+    const writeOthers = () => {
+      for (let change = 0; change < 11_000; change++) run(machine, put('other'))
+    }
+    writeOthers()
+    run(machine, put('own', 'first'))
+    writeOthers()
+    run(machine, remove(key('own')))
+    writeOthers()
+    const watch = machine.watches.open(
+      { ...defaultWatch, fromRevision: 1, keys: key('own') },
+      () => {},
+    )
+    expect([watch.take(), watch.take(), watch.take()]).toMatchObject([
+      { revision: 11_002, changes: [{ kind: 'put' }] },
+      { revision: 22_003, changes: [{ kind: 'delete' }] },
+      null,
+    ])
+    const from = { revision: 1, skip: 0 }
+    const query = encodeStoreRequest({ kind: 'changes', keys: key('own'), from })
+    expect(decodeStoreResult(machine.query(query))).toMatchObject({
+      changes: [{ modRevision: 11_002 }, { modRevision: 22_003 }],
+      next: { revision: 33_004 },
+    })
+  })
+
+  test('of one key find their start behind any number of its changes', () => {
+    const machine = new StoreMachine()
+    for (let change = 0; change < 1500; change++) run(machine, put('other'), put('own'))
+    const watch = machine.watches.open(
+      { ...defaultWatch, fromRevision: 6, keys: key('own') },
+      () => {},
+    )
+    const message = watch.take(Infinity)
+    const changes = message?.kind === 'changes' ? message.changes : []
+    expect(changes.map(({ entry }) => entry.modRevision)).toEqual(
+      Array.from({ length: 1498 }, (_, at) => 7 + 2 * at),
+    )
   })
 })
 
@@ -94,7 +135,28 @@ describe('a client that asks for changes', () => {
     const result = decodeStoreResult(query.take() as Uint8Array)
     expect(result).toMatchObject({ changes: [{ modRevision: 2 }, { modRevision: 3 }] })
     expect(result).toMatchObject({ next: { revision: 4, skip: 0 } })
-    expect([machine.watches.size, machine.watches.onCompaction.size]).toEqual([0, 0])
+    expect([machine.watches.size, machine.watches.renewals.size]).toEqual([0, 0])
+  })
+
+  test('gets a new position after a compaction, but not together with thousands of others', () => {
+    const machine = new StoreMachine()
+    const { renewals } = machine.watches
+    run(machine, put('a'), put('a'))
+    let woken = 0
+    const queries = Array.from({ length: 1250 }, () => {
+      return machine.openWatch(changesFrom(4), () => woken++)
+    })
+    queries.at(-1)?.close()
+    run(machine, { kind: 'compact', revision: 3 })
+    expect(woken).toBe(1000)
+    const steps = [0, 1, 10, 20].map((now) => [renewals.wakeDue(now), woken])
+    expect(steps).toEqual([
+      [true, 1100],
+      [true, 1100],
+      [true, 1200],
+      [false, 1249],
+    ])
+    expect(decodeStoreResult(queries[1248]?.take() as Uint8Array)).toMatchObject({ changes: [] })
   })
 
   test('continues within a revision that is too large for one answer', () => {
