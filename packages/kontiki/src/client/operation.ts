@@ -191,6 +191,11 @@ export class ClientOperation extends Timer {
     return this.kind === 'watch'
   }
 
+  /** True for a watch on which no lock, task or worker depends. A client may have very many. */
+  get isOrdinaryWatch(): boolean {
+    return this.kind === 'watch' && (this.fields as RequestFields<'watch'>).isUrgent !== true
+  }
+
   /** True if this command has the lowest pending sequence number of its session. */
   get hasLowestSequenceNum(): boolean {
     return this.session !== null && this.sequenceNum === this.session.numbers.lowestUnsettled

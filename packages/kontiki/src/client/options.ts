@@ -43,8 +43,8 @@ export interface ClientOptions {
    */
   readonly inFlightMin?: number
   /**
-   * Number of pending operations, sent or waiting. Further ones fail with `OVERLOADED`. Default:
-   * 65,536.
+   * Number of pending operations, sent or waiting. Further ones fail with `OVERLOADED`. Watches do
+   * not count. Default: 65,536.
    */
   readonly outstandingMax: number
   /**

@@ -1,9 +1,11 @@
 /** The client's connection to one server, with its pending operations and its reconnect backoff. */
 import { assert } from '../base/assert.ts'
+import { noBytes } from '../base/bytes.ts'
+import { Fifo } from '../base/fifo.ts'
 import type { Random } from '../base/random.ts'
 import type { ArrivalPlace, Clock } from '../ports/index.ts'
 import type { Milliseconds, ServerId } from '../raft/index.ts'
-import type { ClientRequestMessage, ClientResponseMessage } from '../wire/index.ts'
+import { type ClientRequestMessage, type ClientResponseMessage, requestOf } from '../wire/index.ts'
 import type { Channel, OpenChannel } from './channel.ts'
 import { OperationList } from './operation.ts'
 import { backoff, type ClientOptions } from './options.ts'
@@ -66,6 +68,8 @@ export class ServerLink {
   #hasResponded = false
   #failureCount = 0
   #retryAt: Milliseconds = 0
+  /** The request ids of ended watches, whose cancellations wait for buffer space. */
+  readonly #endedWatches = new Fifo<number>()
   readonly #connectAlarm: Alarm
   readonly #fullBufferAlarm: Alarm
 
@@ -77,7 +81,10 @@ export class ServerLink {
       const { connectTimeoutMs } = parts.options
       this.giveUp(`no connection to ${address} within ${connectTimeoutMs} ms`, connectTimeoutMs)
     })
-    this.#fullBufferAlarm = new Alarm(() => parts.drained(this))
+    this.#fullBufferAlarm = new Alarm(() => {
+      this.#sendCancellations()
+      parts.drained(this)
+    })
   }
 
   get isOpen(): boolean {
@@ -144,6 +151,21 @@ export class ServerLink {
     const { wheel, clock } = this.#parts
     wheel.set(this.#fullBufferAlarm, clock.now() + fullBufferRetryMs)
     return false
+  }
+
+  /** Frees the place of a watch that was sent over the current connection. */
+  cancelWatch(requestId: number): void {
+    if (this.#channel === null) return
+    this.#endedWatches.push(requestId)
+    if (!this.isFull) this.#sendCancellations()
+  }
+
+  #sendCancellations(): void {
+    const ended = this.#endedWatches
+    while (ended.first !== undefined) {
+      if (!this.send(requestOf('watch', ended.first, { query: noBytes }))) return
+      ended.shift()
+    }
   }
 
   /**
@@ -222,6 +244,7 @@ export class ServerLink {
   #release(): void {
     const { wheel } = this.#parts
     this.#endSilence()
+    this.#endedWatches.takeAll()
     this.#channel = null
     this.#isOpen = false
     this.#hasResponded = false

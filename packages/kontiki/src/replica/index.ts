@@ -29,3 +29,4 @@ export type {
   ServerStatus,
 } from './status.ts'
 export { statusOf } from './status.ts'
+export { isWatchCancellation } from './watching.ts'

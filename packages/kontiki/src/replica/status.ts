@@ -81,6 +81,8 @@ export interface ServerStatus {
   readonly requestsWaiting: number
   /** The number of client queries without an answer. */
   readonly queriesWaiting: number
+  /** The watches of clients, workers and threads that wait here. Absent on earlier releases. */
+  readonly watchesWaiting?: number
   /** Number of saves that are not durable yet. */
   readonly savesPending: number
   /**

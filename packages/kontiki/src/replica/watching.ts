@@ -7,13 +7,23 @@ import { Fifo } from '../base/fifo.ts'
 import type { Clock } from '../ports/index.ts'
 import type { Milliseconds, Notice } from '../raft/index.ts'
 import { type SessionMachine, textOf, type WaitingQuery } from '../state-machine/index.ts'
-import { type Failure, type RequestOf, responseTo } from '../wire/index.ts'
+import {
+  type ClientRequestMessage,
+  type Failure,
+  type RequestOf,
+  responseTo,
+} from '../wire/index.ts'
 import type { ServiceOptions } from './client-service.ts'
 import type { RaftDriver } from './driver.ts'
 import { failure, type Reply, tooLongText } from './responses.ts'
+import { WatchPool } from './watch-pool.ts'
 
+/** A waiting request. It does not keep the request's bytes, which belong to a larger buffer. */
 interface Watcher {
-  readonly request: RequestOf<'watch'>
+  readonly kind: 'watchRequest'
+  readonly requestId: number
+  readonly queryBytes: number
+  readonly isUrgent: boolean
   readonly reply: Reply
   /** The open watch; null if the state machine supports no watches. */
   readonly query: WaitingQuery | null
@@ -25,6 +35,7 @@ interface WatchServiceParts {
   readonly machine: Pick<SessionMachine, 'openWatch'>
   readonly clock: Pick<Clock, 'now'>
   readonly options: ServiceOptions
+  readonly warn?: (code: string, text: string) => void
 }
 
 /** Time for answering watches in one turn of the event loop, well below a heartbeat interval. */
@@ -33,44 +44,62 @@ const turnBudgetMs: Milliseconds = 10
 /** Watches fail after this many role changes without a leader. A normal election needs fewer. */
 const leaderlessRoleChangesMax = 4
 
+const warningIntervalMs: Milliseconds = 10_000
+
 const noLeader: Failure = failure('unavailable', 'this server finds no leader')
+
+/** Whether a request ends the waiting watch with the same id. */
+export function isWatchCancellation(request: ClientRequestMessage): boolean {
+  return request.kind === 'watchRequest' && request.query.length === 0
+}
 
 export class WatchService {
   readonly #parts: WatchServiceParts
-  /** The waiting requests of each connection. */
-  readonly #watchers = new Map<Reply, Set<Watcher>>()
-  readonly #readyWatchers = new Fifo<Watcher>()
-  #count = 0
-  /** Total bytes of the waiting queries. */
-  #queryBytes = 0
+  /** The waiting requests of each connection, by their ids. */
+  readonly #watchers = new Map<Reply, Map<number, Watcher>>()
+  /** Urgent watches have their own limit and queue, so that the others cannot stall them. */
+  readonly #urgent: WatchPool
+  readonly #ordinary: WatchPool
+  readonly #readyUrgent = new Fifo<Watcher>()
+  readonly #readyOrdinary = new Fifo<Watcher>()
+  #isAnswering = false
+  #nextWarningAt: Milliseconds = Number.NEGATIVE_INFINITY
   /** Changes of this server's role since it last had a leader. */
   #leaderlessRoleChanges = 0
 
   constructor(parts: WatchServiceParts) {
     this.#parts = parts
+    this.#urgent = new WatchPool(parts.options)
+    this.#ordinary = new WatchPool(parts.options)
   }
 
+  /** The number of waiting requests. */
+  get count(): number {
+    return this.#urgent.count + this.#ordinary.count
+  }
+
+  /** A request replaces the waiting one with the same id. A cancellation gets no reply. */
   ask(request: RequestOf<'watch'>, reply: Reply): void {
-    const { machine, options } = this.#parts
-    const { length } = request.query
+    const replaced = this.#watchers.get(reply)?.get(request.requestId)
+    if (replaced !== undefined) this.#remove(replaced)
+    if (isWatchCancellation(request)) return
+    const isUrgent = request.isUrgent === true
+    const isFirst = request.isFirst === true
+    const mayUseReserve = !isFirst && !isUrgent
     if (this.#leaderlessRoleChanges > leaderlessRoleChangesMax) {
       reply(responseTo(request, noLeader))
-    } else if (
-      this.#count >= options.watchesMax ||
-      this.#queryBytes + length > options.queriesBytesMax
-    ) {
-      reply(responseTo(request, failure('overloaded', 'too many watches wait')))
+    } else if (this.#poolOf(isUrgent).hasRoom(request.query.length, mayUseReserve)) {
+      this.#answer(this.#add(request, reply))
     } else {
-      const query = machine.openWatch(request.query, () => this.#queueAnswer(watcher))
-      const watcher: Watcher = { request, reply, query, isReady: false }
-      this.#add(watcher)
-      this.#answer(watcher)
+      const refusal = failure('overloaded', 'too many watches wait (service.watchesMax)')
+      reply(responseTo(request, { ...refusal, isFinal: isFirst }))
+      this.#warnOfRefusal()
     }
   }
 
   /** Forgets the requests of a connection that has ended. */
   forget(reply: Reply): void {
-    for (const watcher of this.#watchers.get(reply) ?? []) this.#remove(watcher)
+    for (const watcher of this.#watchers.get(reply)?.values() ?? []) this.#remove(watcher)
   }
 
   notice(notice: Notice): void {
@@ -86,61 +115,96 @@ export class WatchService {
 
   /** Removes all waiting requests. They fail with `why`, or get no reply if it is null. */
   end(why: Failure | null): void {
-    for (const watcher of [...this.#watchers.values()].flatMap((watchers) => [...watchers])) {
+    for (const watcher of [...this.#watchers.values()].flatMap((byId) => [...byId.values()])) {
       this.#remove(watcher)
-      if (why !== null) watcher.reply(responseTo(watcher.request, why))
+      if (why !== null) watcher.reply(responseTo(watcher, why))
     }
   }
 
-  #add(watcher: Watcher): void {
-    const { reply, request } = watcher
-    const watchers = this.#watchers.get(reply)
-    if (watchers === undefined) this.#watchers.set(reply, new Set([watcher]))
-    else watchers.add(watcher)
-    this.#count += 1
-    this.#queryBytes += request.query.length
+  #poolOf(isUrgent: boolean): WatchPool {
+    return isUrgent ? this.#urgent : this.#ordinary
+  }
+
+  #warnOfRefusal(): void {
+    const { clock, options, warn } = this.#parts
+    if (clock.now() < this.#nextWarningAt) return
+    this.#nextWarningAt = clock.now() + warningIntervalMs
+    const problem = `this server refuses new watches and subscriptions, because ${this.count} wait`
+    const remedy = `end some, or raise service.watchesMax (${options.watchesMax})`
+    warn?.('WATCH_REFUSED', `${problem}: ${remedy}`)
+  }
+
+  #add(request: RequestOf<'watch'>, reply: Reply): Watcher {
+    const { kind, requestId } = request
+    const bytes = new Uint8Array(request.query)
+    const watcher: Watcher = {
+      kind,
+      requestId,
+      queryBytes: bytes.length,
+      isUrgent: request.isUrgent === true,
+      reply,
+      query: this.#parts.machine.openWatch(bytes, () => this.#queueAnswer(watcher)),
+      isReady: false,
+    }
+    const watchers = this.#watchers.get(reply) ?? new Map<number, Watcher>()
+    this.#watchers.set(reply, watchers.set(requestId, watcher))
+    this.#poolOf(watcher.isUrgent).add(watcher.queryBytes)
+    return watcher
+  }
+
+  #isWaiting(watcher: Watcher): boolean {
+    return this.#watchers.get(watcher.reply)?.get(watcher.requestId) === watcher
   }
 
   #remove(watcher: Watcher): void {
-    const { reply, request, query } = watcher
-    const watchers = this.#watchers.get(reply)
-    if (watchers?.delete(watcher) !== true) return
-    if (watchers.size === 0) this.#watchers.delete(reply)
-    this.#count -= 1
-    this.#queryBytes -= request.query.length
-    query?.close()
+    if (!this.#isWaiting(watcher)) return
+    const watchers = this.#watchers.get(watcher.reply)
+    watchers?.delete(watcher.requestId)
+    if (watchers?.size === 0) this.#watchers.delete(watcher.reply)
+    this.#poolOf(watcher.isUrgent).remove(watcher.queryBytes)
+    watcher.query?.close()
   }
 
   /** Queues the answer of a watch for a later turn, because an entry is being applied now. */
   #queueAnswer(watcher: Watcher): void {
     if (watcher.isReady) return
     watcher.isReady = true
-    this.#readyWatchers.push(watcher)
-    if (this.#readyWatchers.length === 1) this.#parts.server.soon(() => this.#answerReady())
+    const queue = watcher.isUrgent ? this.#readyUrgent : this.#readyOrdinary
+    queue.push(watcher)
+    if (this.#isAnswering) return
+    this.#isAnswering = true
+    this.#parts.server.soon(() => this.#answerReady())
   }
 
+  /** Takes from both queues in turn, so that neither waits for the whole of the other. */
   #answerReady(): void {
     const { clock, server } = this.#parts
     const end = clock.now() + turnBudgetMs
-    while (this.#readyWatchers.first !== undefined) {
+    while (this.#readyUrgent.length + this.#readyOrdinary.length > 0) {
       if (clock.now() >= end) {
         server.soon(() => this.#answerReady())
         return
       }
-      const watcher = this.#readyWatchers.shift() as Watcher
-      watcher.isReady = false
-      this.#answer(watcher)
+      this.#answerFirstOf(this.#readyUrgent)
+      this.#answerFirstOf(this.#readyOrdinary)
     }
+    this.#isAnswering = false
+  }
+
+  #answerFirstOf(queue: Fifo<Watcher>): void {
+    const watcher = queue.shift()
+    if (watcher === undefined) return
+    watcher.isReady = false
+    this.#answer(watcher)
   }
 
   /** Answers the request, if it still waits and there is an answer. */
   #answer(watcher: Watcher): void {
-    const { request, reply, query } = watcher
-    if (this.#watchers.get(reply)?.has(watcher) !== true) return
-    const result = this.#resultOf(query)
+    if (!this.#isWaiting(watcher)) return
+    const result = this.#resultOf(watcher.query)
     if (result === null) return
     this.#remove(watcher)
-    reply(responseTo(request, result))
+    watcher.reply(responseTo(watcher, result))
   }
 
   #resultOf(query: WaitingQuery | null): { readonly changes: Uint8Array } | Failure | null {

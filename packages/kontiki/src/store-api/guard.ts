@@ -14,7 +14,7 @@ import {
 } from '../library/index.ts'
 import type { Connection } from '../ports/index.ts'
 import type { Entry, RaftState } from '../raft/index.ts'
-import { type ClientReplica, failure, type Reply } from '../replica/index.ts'
+import { type ClientReplica, failure, isWatchCancellation, type Reply } from '../replica/index.ts'
 import { decodeSessionCommand } from '../state-machine/index.ts'
 import {
   type AccessControl,
@@ -204,6 +204,8 @@ class GuardedConnection implements ClientReplica {
   #checkedAtRevision = -1
   #loginError: StoreError | null = null
   #hasSentPassword = false
+  /** The member identifies a connection by its `Reply`, so all watches must use the same one. */
+  readonly #watchReplies = new WeakMap<Reply, Reply>()
 
   constructor(guard: StoreGuard, server: GuardedServer, connection: Connection) {
     this.id = server.member.id
@@ -217,6 +219,11 @@ class GuardedConnection implements ClientReplica {
   handleClient(request: ClientRequestMessage, reply: Reply): void {
     if (request.kind === 'loginRequest') {
       void this.#logIn(request).then(() => reply(responseTo(request, {})))
+      return
+    }
+    if (isWatchCancellation(request)) {
+      // It can only end a watch of this connection, so it needs no permission.
+      this.#server.member.handleClient(request, this.#watchReplies.get(reply) ?? reply)
       return
     }
     if (this.#memberCredential !== null) this.#checkMemberProof(this.#memberCredential)
@@ -235,7 +242,7 @@ class GuardedConnection implements ClientReplica {
   }
 
   connectionEnded(reply: Reply): void {
-    this.#server.member.connectionEnded(reply)
+    this.#server.member.connectionEnded(this.#watchReplies.get(reply) ?? reply)
   }
 
   async #logIn({ user, password }: RequestOf<'login'>): Promise<void> {
@@ -305,18 +312,28 @@ class GuardedConnection implements ClientReplica {
         const isForeign = isResult && !sender.begins(response.response)
         reply(isForeign ? responseTo(request, otherUsersResultFailure) : response)
       })
+    } else if (request.kind === 'watchRequest') {
+      const query = isNamed ? sender.before(request.query) : request.query
+      const checked = this.#watchReplies.get(reply) ?? this.#withLoginCheck('watchRequest', reply)
+      this.#watchReplies.set(reply, checked)
+      member.handleClient({ ...request, query }, checked)
     } else if (isNamed && 'query' in request) {
       member.handleClient({ ...request, query: sender.before(request.query) }, reply)
     } else if (this.#isUnverified && 'query' in request) {
-      member.handleClient(request, (response) => {
-        // If access control was enabled while the query waited, make the client log in again.
-        const answer =
-          'changes' in response ? response.changes : 'response' in response && response.response
-        if (!answer || !bytesEqual(answer, noSenderError)) return reply(response)
-        reply(responseTo(request, staleLoginFailure))
-        this.#connection.close()
-      })
+      member.handleClient(request, this.#withLoginCheck('clientQueryRequest', reply))
     } else member.handleClient(request, reply)
+  }
+
+  /** If access control was enabled while a query waited, makes the client log in again. */
+  #withLoginCheck(kind: 'watchRequest' | 'clientQueryRequest', reply: Reply): Reply {
+    return (response) => {
+      const answer =
+        'changes' in response ? response.changes : 'response' in response && response.response
+      const canLogIn = this.#hasKnownUser || this.#isUnverified
+      if (!canLogIn || !answer || !bytesEqual(answer, noSenderError)) return reply(response)
+      reply(responseTo({ kind, requestId: response.requestId }, staleLoginFailure))
+      this.#connection.close()
+    }
   }
 
   get #hasKnownUser(): boolean {

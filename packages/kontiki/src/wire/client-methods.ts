@@ -116,8 +116,19 @@ export const clientMethods = {
     title: 'the watch',
     answeredBy: 'server',
     isRepeatable: true,
-    request: { query: 'bytes' },
-    response: { changes: 'bytes' },
+    request: {
+      /** An empty query cancels the waiting request with the same id. */
+      query: 'bytes',
+      /** The watch begins with this request, and may fail if the server has too many watches. */
+      isFirst: 'flag',
+      /** A lock, a task or a worker waits for the response. Such requests have their own limit. */
+      isUrgent: 'flag',
+    },
+    response: {
+      changes: 'bytes',
+      /** With `overloaded`: the client should end the watch, instead of asking again. */
+      isFinal: 'flag',
+    },
   },
   /** Keeps a session from expiring while the client has no commands. */
   keepAlive: {
@@ -236,6 +247,8 @@ export interface Failure {
   readonly leaderHint?: LeaderHint | null
   /** Index of the request's log entry, if there is one. */
   readonly index?: LogIndex
+  /** For a watch: the client should end it, instead of asking again. */
+  readonly isFinal?: boolean
 }
 
 /* The message types, derived from `clientMethods`. */
@@ -245,15 +258,27 @@ type ValuesOf<Fields> = {
   readonly [Name in keyof Fields]: FieldValues[Fields[Name] & keyof FieldValues]
 }
 
-/** The fields of a request that the caller supplies. For the method `status` they are optional. */
-export type RequestFields<M extends ClientMethod> = M extends 'status'
-  ? Partial<ValuesOf<MethodRow<M>['request']>>
+type WithOptionalFlags<Fields> = ValuesOf<Omit<Fields, FlagNames<Fields>>> &
+  Partial<ValuesOf<Pick<Fields, FlagNames<Fields>>>>
+
+type FlagNames<Fields> = {
+  [Name in keyof Fields]: Fields[Name] extends 'flag' ? Name : never
+}[keyof Fields]
+
+/** The fields of a request that the caller supplies. Flags are optional. */
+export type RequestFields<M extends ClientMethod> = M extends 'status' | 'watch'
+  ? WithOptionalFlags<MethodRow<M>['request']>
   : ValuesOf<MethodRow<M>['request']>
+
+/** The fields of a watch request beside its query. */
+export type WatchFlags = Omit<RequestFields<'watch'>, 'query'>
 
 /** The fields of a response that contain the result. */
 export type ResultFields<M extends ClientMethod> = M extends 'command'
   ? Omit<ResponseFields<M>, keyof Backlog>
-  : ResponseFields<M>
+  : M extends 'watch'
+    ? Omit<ResponseFields<M>, 'isFinal'>
+    : ResponseFields<M>
 
 type ResponseFields<M extends ClientMethod> = ValuesOf<MethodRow<M>['response']>
 

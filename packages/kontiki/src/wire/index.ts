@@ -34,6 +34,7 @@ export type {
   ResponseOf,
   ResultFields,
   Status,
+  WatchFlags,
 } from './client-methods.ts'
 export {
   type Backlog,

@@ -1,6 +1,5 @@
 /** A follower whose state machine has stalled sends its clients to the leader. */
 import { expect, test } from 'vitest'
-import { noBytes } from '../../src/base/bytes.ts'
 import { requestOf } from '../../src/wire/index.ts'
 import { ReplicaWorld, resultOf, type TestServer } from './replicas.ts'
 
@@ -17,7 +16,8 @@ test('queries and watches are refused from the stall until the follower has caug
   const refusal = 'notLeader (the state machine of this server has stalled)'
   const ask = () => {
     const asked = [world.query(follower), world.query(follower, '', 'stale')]
-    asked.push(world.ask(follower, requestOf('watch', world.nextRequestId(), { query: noBytes })))
+    const query = Uint8Array.of(1)
+    asked.push(world.ask(follower, requestOf('watch', world.nextRequestId(), { query })))
     world.run(100)
     return asked.map((one) => resultOf(one)?.startsWith(refusal))
   }

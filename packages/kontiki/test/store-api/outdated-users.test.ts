@@ -15,11 +15,14 @@ const questions = [
   { kind: 'observe', after: 0 },
 ]
 
+/** A watch without a query would be a cancellation. */
+const fieldsOf = (method: string) => (method === 'watch' ? { query: Uint8Array.of(1) } : {})
+
 /** Every request except the login. The guard decides by the kind, so the fields can be missing. */
 const requests = new Map<string, ClientRequestMessage>([
   ...Object.keys(clientMethods)
     .filter((method) => method !== 'login' && method !== 'admin')
-    .map((method) => [method, requestOf(method as never, 1, {} as never)] as const),
+    .map((method) => [method, requestOf(method as never, 1, fieldsOf(method) as never)] as const),
   ...questions.map(
     (one) => [one.kind, requestOf('admin', 1, { json: JSON.stringify(one) })] as const,
   ),
