@@ -1,7 +1,9 @@
 /** Queries that need too much memory, and requests that a client repeats. */
 import { join } from 'node:path'
+import { KontikiError } from 'kontiki'
 import { beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { provideDriver } from '../../../scripts/sqlite/driver.ts'
+import { waitFor } from '../../../test/harness/waiting.ts'
 import { Database } from '../src/client/database.ts'
 import { decodeQuery } from '../src/engine/commands.ts'
 import { encodeError, malformed } from '../src/engine/values.ts'
@@ -137,4 +139,29 @@ test('a client drops the ids for a server of an earlier release', async () => {
   const db = new Database({ ...copy.route, query }, [])
   for (const n of [1, 2, 3]) expect(await db.get('SELECT ? AS n', [n])).toEqual({ n })
   expect(query.mock.calls.filter(([bytes]) => bytes.length > 0)).toHaveLength(4)
+})
+
+test("a client's aborted query stops on its server", async () => {
+  const copy = new Copy({ migrations })
+  await copy.db.ready()
+  const onServer: Promise<Uint8Array>[] = []
+  const query = (bytes: Uint8Array, { signal }: { signal?: AbortSignal } = {}) => {
+    const answer = Promise.resolve(copy.file.query(bytes))
+    if (signal !== undefined && bytes.length > 0) onServer.push(answer)
+    return new Promise<Uint8Array>((resolve, reject) => {
+      answer.then(resolve, reject)
+      signal?.addEventListener('abort', () => {
+        reject(new KontikiError('ABORTED', 'notApplied', 'the query was aborted'))
+      })
+    })
+  }
+  const db = new Database({ ...copy.route, query }, [])
+  const queries = watchQueries()
+  const left = new AbortController()
+  const endless = 'SELECT count(*) FROM t a, t b, t c, t d'
+  const counted = db.get(endless, [], { signal: left.signal, timeoutMs: 120_000 })
+  await waitFor('the query to run', () => queries() === 1)
+  left.abort()
+  await expect(counted).rejects.toMatchObject({ code: 'ABORTED' })
+  await expect(onServer[0]).rejects.toMatchObject({ code: 'ABORTED' })
 })

@@ -18,9 +18,14 @@ const legacyFormatMs = 10_000
 const pingEveryMs = 150
 /** Keeps pings from piling up while a query without a timeout waits for a cluster that is down. */
 const pingTimeoutMs = 2000
+/** A server stops a query by ending its helper process, which costs more than a short query. */
+const cancelDelayMs = 150
+/** A server runs no more queries at once. The others have not left the client. */
+const cancellationsMax = 1024
 
 export class RemoteQueries {
   readonly #route: Route
+  #pendingCancellations = 0
   #legacyFormatUntil = Number.NEGATIVE_INFINITY
   /** The time of the last ping for each consistency, since that decides which server is asked. */
   readonly #pingedAt = new Map<QuerySettings['consistency'], number>()
@@ -33,9 +38,12 @@ export class RemoteQueries {
     const { runtime } = this.#route
     if (runtime.now() < this.#legacyFormatUntil) return await this.#send(query, settings)
     const deadline = startDeadline(this.#route, settings)
+    const id = runtime.newId()
+    const wasAborted = settings.signal?.aborted === true
     try {
-      return await this.#send(withQueryId(runtime.newId(), query), settings)
+      return await this.#send(withQueryId(id, query), settings)
     } catch (error) {
+      if ((error as KontikiError).code === 'ABORTED' && !wasAborted) this.#cancel(id, settings)
       if (!needsLegacyFormat(error as KontikiError)) throw error
       this.#legacyFormatUntil = runtime.now() + legacyFormatMs
       return await this.#send(query, { ...settings, ...deadline.settings })
@@ -51,6 +59,19 @@ export class RemoteQueries {
     } finally {
       stopPings()
     }
+  }
+
+  /** Stops an aborted query on its server. One of an earlier release lets it run to its timeout. */
+  #cancel(id: string, { consistency }: QuerySettings): void {
+    if (this.#pendingCancellations >= cancellationsMax) return
+    this.#pendingCancellations += 1
+    const request = withQueryId(id, new Uint8Array(0))
+    const send = () => this.#route.query(request, { consistency, timeoutMs: pingTimeoutMs })
+    const ended = (): void => {
+      this.#pendingCancellations -= 1
+    }
+    const cancel = (): void => void withoutRequestSpans(send).then(ended, ended)
+    this.#route.runtime.after(cancelDelayMs, cancel, true)
   }
 
   /** Sends an empty query, unless one has just been sent. */

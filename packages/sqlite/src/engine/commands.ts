@@ -126,17 +126,20 @@ export function decodeQuery(bytes: Uint8Array): Query {
   return checkedQuery(decode(bytes))
 }
 
-/** Wraps an encoded query with an id that is unique to one call. */
+/** Wraps an encoded query with an id that is unique to one call. An empty one cancels that call. */
 export function withQueryId(id: string, query: Uint8Array): Uint8Array {
   return encode([id, query])
 }
 
+/** A null `query` cancels the running query with this id. */
+type ClientQuery = { id: string | null; query: Query } | { id: string; query: null }
+
 /** Decodes a client's query, with or without an id. */
-export function decodeClientQuery(bytes: Uint8Array): { id: string | null; query: Query } {
+export function decodeClientQuery(bytes: Uint8Array): ClientQuery {
   const value = decode(bytes)
   if (!matchesShape(value, [isText, isBytes])) return { id: null, query: checkedQuery(value) }
   const [id, query] = value as [string, Uint8Array]
-  return { id, query: decodeQuery(query) }
+  return query.length === 0 ? { id, query: null } : { id, query: decodeQuery(query) }
 }
 
 function checkedQuery(query: unknown): Query {
