@@ -2,6 +2,7 @@
  * Programs in simulated processes, with the production code of `connectStore`. Their clocks, timers
  * and connections are those of a simulation.
  */
+
 import { type Runtime, withRuntime } from '@kontiki/sqlite/internal'
 import type { Random } from 'kontiki/internal/base/random.js'
 import type { ClientCore } from 'kontiki/internal/client'
@@ -26,6 +27,7 @@ import {
   type WithMachines,
   withMachines,
 } from 'kontiki/internal/store-api'
+import type { WatchFlags } from 'kontiki/internal/wire'
 import type { ClusterProcess, CrashKind, SimConnections, TestCluster } from './sim/index.ts'
 import type { SimulatedTime } from './simulated-time.ts'
 
@@ -197,12 +199,12 @@ export class SimulatedProgram extends ProcessRuntime implements WatchingClient {
     return this.#operations.query(query, settings)
   }
 
-  async watch(query: Uint8Array, signal: AbortSignal): Promise<Uint8Array> {
+  async watch(query: Uint8Array, signal: AbortSignal, flags?: WatchFlags): Promise<Uint8Array> {
     const awaited: ClientCore['call'] = (method, fields, options, done) => {
       return this.#core.call(method, fields, options, this.#withWait(done))
     }
     const endless = { timeoutMs: Infinity, signal }
-    return (await call({ call: awaited }, 'watch', { query }, endless)).changes
+    return (await call({ call: awaited }, 'watch', { query, ...flags }, endless)).changes
   }
 
   async close(problem = 'the store was closed'): Promise<void> {

@@ -12,11 +12,25 @@ import {
   realTime,
   TcpClient,
   warnOnce,
+  withoutRequestSpans,
 } from '../library/index.ts'
 import { parseSettings } from '../settings/index.ts'
 import { type Codec, jsonCodec } from '../state-machine/index.ts'
-import type { ChangesRequest, HistoryPosition, KeyRange, KeyValue } from '../store/index.ts'
+import {
+  type ChangesRequest,
+  type HistoryPosition,
+  type KeyRange,
+  type KeyValue,
+  problemOf,
+} from '../store/index.ts'
+import type { WatchFlags } from '../wire/index.ts'
 import { asMember } from './as-member.ts'
+import {
+  ChangeFeeds,
+  type FetchChanges,
+  type RequestClass,
+  type WatchClass,
+} from './connection/change-feeds.ts'
 import {
   encoded,
   requestBytesMax,
@@ -25,6 +39,9 @@ import {
   type StoreRuntime,
   unexpected,
 } from './connection/connection.ts'
+import { StoreError } from './connection/errors.ts'
+import { RequestSlots } from './connection/request-slots.ts'
+import { throwIfAborted } from './connection/shared-call.ts'
 import { checkValueCodec } from './keys/keyspace.ts'
 import { checkMachines, type StoreMachines, type WithMachines, withMachines } from './machines.ts'
 import { Store } from './store.ts'
@@ -76,7 +93,7 @@ export function connectStore<Value = unknown>(given: ConnectedStoreSettings<Valu
 
 /** A client of a cluster that can also wait for changes. */
 export interface WatchingClient extends ByteClient {
-  watch(query: Uint8Array, signal: AbortSignal): Promise<Uint8Array>
+  watch(query: Uint8Array, signal: AbortSignal, flags?: WatchFlags): Promise<Uint8Array>
   close(): Promise<void>
 }
 
@@ -84,20 +101,32 @@ export interface WatchingClient extends ByteClient {
 export function withMemberRights(client: WatchingClient): WatchingClient {
   // Whether access control is on is unknown here, so a request names its sender only once refused.
   const access = { isEnabled: false }
-  const watching = (signal: AbortSignal) => {
-    const send = (query: Uint8Array) => client.watch(query, signal)
+  const watching = (signal: AbortSignal, flags: WatchFlags | undefined) => {
+    const send = (query: Uint8Array) => client.watch(query, signal, flags)
     return asMember({ propose: send, query: send }, access)
   }
   return {
     ...asMember(client, access),
-    watch: (query, signal) => watching(signal).query(query),
+    watch: (query, signal, flags) => watching(signal, flags).query(query),
     close: () => client.close(),
   }
 }
 
+const flagsOf: Readonly<Record<WatchClass, WatchFlags>> = {
+  new: { isFirst: true },
+  established: {},
+  urgent: { isUrgent: true },
+}
+
+/** The answers to this many queries for earlier changes fit into a connection's send buffer. */
+const catchUpsMax = 16
+
 /** The connection of a store that is on other servers. */
 export abstract class RemoteConnection extends StoreConnection {
   readonly #client: WatchingClient
+  readonly #catchUpSlots = new RequestSlots(catchUpsMax)
+  /** The feeds of each cluster, by its `history`. Revisions of two clusters are not comparable. */
+  readonly #feeds = new WeakMap<AbortSignal, ChangeFeeds>()
 
   constructor(client: WatchingClient, runtime?: StoreRuntime) {
     super(client, runtime)
@@ -109,11 +138,12 @@ export abstract class RemoteConnection extends StoreConnection {
     fromRevision: number | Promise<number>,
     signal: AbortSignal | undefined,
     itemOf: (change: KeyValue) => Item,
+    watchClass: WatchClass = 'urgent',
   ): AsyncGenerator<Item, void> {
     // The revision belongs to the current cluster, even if the iteration starts much later.
     const start = Promise.resolve(fromRevision).then((first) => [first, this.history] as const)
     start.catch(() => {})
-    return this.#changesFrom(keys, start, signal, itemOf)
+    return this.#changesFrom(keys, start, signal, itemOf, watchClass)
   }
 
   async *#changesFrom<Item>(
@@ -121,27 +151,53 @@ export abstract class RemoteConnection extends StoreConnection {
     start: Promise<readonly [revision: number, history: AbortSignal]>,
     signal: AbortSignal | undefined,
     itemOf: (change: KeyValue) => Item,
+    watchClass: WatchClass,
   ): AsyncGenerator<Item, void> {
     const [revision, history] = await start
-    let from: HistoryPosition = { revision, skip: 0 }
-    for (;;) {
-      const query: ChangesRequest = { kind: 'changes', keys, from }
-      const answer = await this.until([signal, history], (ended) => this.nextChanges(query, ended))
-      const result = resultOf(answer, 'notApplied')
-      if (result.kind !== 'changes') return unexpected(result)
-      if (this.seenRevision > 0) this.answered(result.revision)
-      for (const change of result.changes) {
-        yield itemOf(change)
-        this.closed.throwIfAborted()
-        signal?.throwIfAborted()
+    const signals = [this.closed, signal, history]
+    throwIfAborted(signals)
+    const from: HistoryPosition = { revision, skip: 0 }
+    const problem = problemOf({ kind: 'changes', keys, from })
+    if (problem !== null) throw new StoreError(problem)
+    const reader = this.#feedsOf(history).open(keys, from, watchClass)
+    try {
+      for (;;) {
+        const changes = await reader.read(signals)
+        await this.waitForTurn(watchClass)
+        for (const change of changes) {
+          throwIfAborted([this.closed, signal])
+          yield itemOf(change)
+        }
       }
-      from = result.next
+    } finally {
+      reader.close()
     }
   }
 
-  /** Waits for the next batch of changes of a watch. */
-  protected nextChanges(query: ChangesRequest, signal: AbortSignal): Promise<Uint8Array> {
-    return this.#client.watch(encoded(query), signal)
+  #feedsOf(history: AbortSignal): ChangeFeeds {
+    const feeds = this.#feeds.get(history) ?? new ChangeFeeds(this.#fetchChanges)
+    this.#feeds.set(history, feeds)
+    return feeds
+  }
+
+  readonly #fetchChanges: FetchChanges = async (query, requestClass, signal) => {
+    const result = resultOf(await this.nextChanges(query, requestClass, signal), 'notApplied')
+    if (result.kind !== 'changes') return unexpected(result)
+    if (this.seenRevision > 0) this.answered(result.revision)
+    return result
+  }
+
+  /** Asks for the next batch of changes of a watch. */
+  protected nextChanges(
+    query: ChangesRequest,
+    requestClass: RequestClass,
+    signal: AbortSignal,
+  ): Promise<Uint8Array> {
+    const bytes = encoded(query)
+    if (requestClass !== 'catchUp') return this.#client.watch(bytes, signal, flagsOf[requestClass])
+    const settings = { consistency: 'stale', timeoutMs: Infinity, signal } as const
+    const read = () => withoutRequestSpans(() => this.#client.query(bytes, settings))
+    return this.#catchUpSlots.run(signal, read)
   }
 
   protected disconnect(): Promise<void> {

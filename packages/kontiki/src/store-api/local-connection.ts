@@ -20,6 +20,7 @@ import {
   StoreUpkeep,
 } from '../store/index.ts'
 import { asMember } from './as-member.ts'
+import type { WatchClass } from './connection/change-feeds.ts'
 import { StoreConnection, type StoreRuntime } from './connection/connection.ts'
 import { StoreError } from './connection/errors.ts'
 import { waitForNextCommit } from './next-commit.ts'
@@ -137,6 +138,7 @@ export class LocalConnection<Server extends MemberServer = ByteServer> extends S
     fromRevision: number | Promise<number>,
     signal: AbortSignal | undefined,
     itemOf: (change: KeyValue) => Item,
+    watchClass: WatchClass = 'urgent',
   ): AsyncGenerator<Item, void> {
     let resume = (): void => {}
     const wake = (): void => resume()
@@ -148,6 +150,8 @@ export class LocalConnection<Server extends MemberServer = ByteServer> extends S
     let yielded = 0
     try {
       for (;;) {
+        const turn = watch.isUpToDate ? null : this.waitForTurn(watchClass)
+        if (turn !== null) await turn
         this.closed.throwIfAborted()
         signal?.throwIfAborted()
         const message = watch.takeListed()

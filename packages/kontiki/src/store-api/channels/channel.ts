@@ -3,12 +3,11 @@
  * subscription is a watch, so it reads from the store's history and has no buffer of its own.
  */
 import { withSubject } from '../../base/errors.ts'
-import { checkTime } from '../../client/index.ts'
+import { checkTime, KontikiError } from '../../client/index.ts'
 import {
   checkSignal,
   knownOptions,
   type OperationSettings,
-  onAbort,
   operationOptions,
   paceMethods,
   quoted,
@@ -17,9 +16,9 @@ import { strictJsonText } from '../../state-machine/index.ts'
 import type { KeyValue } from '../../store/index.ts'
 import { bytesOf, type StoreConnection } from '../connection/connection.ts'
 import { StoreError } from '../connection/errors.ts'
+import { consumerHasLeft, endWith, interruptible } from '../connection/interruptible.ts'
 import { optional } from '../keys/keyspace.ts'
 import { checkIdentifier } from '../queues/settings.ts'
-import { consumerHasLeft, interruptible } from './interruptible.ts'
 import { decodeBatch, keyOfChannel, messageId, type Position, positionAfter } from './layout.ts'
 import type { Outbox } from './outbox.ts'
 import { type HeavySenderLimits, MessageSpace } from './space.ts'
@@ -119,9 +118,9 @@ export class Channel<Message = unknown> {
         : startAt(connection, positionAfter(after), ended.signal)
     const fromRevision = start.then(({ revision }) => revision)
     // The caller may never iterate, so the signal and the rejection must be handled here too.
-    const forgetSignal = onAbort(signal, () => ended.abort(signal?.reason))
+    const forgetSignal = endWith(signal, ended)
     fromRevision.then(forgetSignal, forgetSignal)
-    const changes = connection.changes(keys, fromRevision, ended.signal, (change) => change)
+    const changes = connection.changes(keys, fromRevision, ended.signal, (one) => one, 'new')
     return interruptible(this.#messagesOf(changes, start, signal, ended), ended)
   }
 
@@ -145,7 +144,7 @@ export class Channel<Message = unknown> {
     signal: AbortSignal | undefined,
     ended: AbortController,
   ): AsyncGenerator<ChannelMessage<Message>, void> {
-    const forgetSignal = onAbort(signal, () => ended.abort(signal?.reason))
+    const forgetSignal = endWith(signal, ended)
     try {
       const start = await starting
       for await (const change of changes) {
@@ -163,7 +162,8 @@ export class Channel<Message = unknown> {
       }
     } catch (error) {
       if (error === consumerHasLeft) return
-      if (!(error instanceof StoreError) || error === signal?.reason) throw error
+      const isRefused = error instanceof KontikiError && error.code === 'OVERLOADED'
+      if (!(error instanceof StoreError || isRefused) || error === signal?.reason) throw error
       const cause = error.code === 'compacted' ? gapError() : error
       throw withSubject(cause, `subscribe to ${quoted(this.#name)}`)
     } finally {

@@ -24,8 +24,8 @@ interface Search {
   readonly end: number
   /** The time of the call of `subscribe` on the wall clock. */
   readonly subscribedAt: number
-  /** The same time on the monotonic clock. */
-  readonly calledAtMs: number
+  /** The time from that call until `end` was known. */
+  readonly waitedMs: number
 }
 
 /** Returns by how many milliseconds a write certainly precedes the subscription. */
@@ -34,13 +34,14 @@ type AgeOf = (batch: MessageBatch) => number
 /** Returns `end` if there is no new write. Throws `compacted` if one may have left the history. */
 export async function findFirstNewWrite(search: Search): Promise<number> {
   const { runtime } = search.connection
+  // A search backwards stops where the key has expired, so it cannot cover a longer wait.
+  const mayHaveExpired = search.waitedMs >= keyTtlMs
+  if (!mayHaveExpired && (await isQuiet(search))) return search.end
   const skewMs = await measureSkew(search)
   const ageOf: AgeOf = ({ sentAt, host }) => {
     const marginMs = host === runtime.instance?.host ? 0 : assumedSkewMs
     return search.subscribedAt - sentAt - skewMs - marginMs
   }
-  // A search backwards stops where the key has expired, so it cannot cover a longer wait.
-  const mayHaveExpired = runtime.now() - search.calledAtMs >= keyTtlMs
   if (mayHaveExpired) return await scanForwards(search, ageOf, search.first)
   for (let attempt = 1; ; attempt++) {
     try {
@@ -50,6 +51,12 @@ export async function findFirstNewWrite(search: Search): Promise<number> {
       if (!isCompacted || attempt === searchesMax) throw error
     }
   }
+}
+
+/** Whether the searched revisions have no write of the channel, which is the usual case. */
+async function isQuiet(search: Search): Promise<boolean> {
+  const write = await lastWriteBefore(search, search.end)
+  return write === undefined || write.modRevision < search.first
 }
 
 /**

@@ -5,7 +5,6 @@ import type { StoreConnection } from '../connection/connection.ts'
 import { StoreError } from '../connection/errors.ts'
 import type { Position } from './layout.ts'
 import { findFirstNewWrite } from './new-writes.ts'
-import { readStats } from './stats.ts'
 
 /** Returns the error of a subscription that may have missed messages. */
 export function gapError(): StoreError {
@@ -21,9 +20,7 @@ export async function startAt(
   position: Position,
   signal: AbortSignal | undefined,
 ): Promise<Position> {
-  const { revision } = await connection.until(signal, (ended) => {
-    return readStats(connection, { timeoutMs: Infinity, signal: ended })
-  })
+  const { revision } = await connection.askForRevision(signal)
   const revisionOfId = position.skip === 0 ? position.revision - 1 : position.revision
   if (revisionOfId > revision) throw gapError()
   return position
@@ -49,9 +46,11 @@ export async function startNow(
   const end = await next
   const first = history.aborted ? 1 : seenRevision + 1
   if (end <= first) return { revision: end, skip: 0 }
+  const waitedMs = runtime.now() - calledAtMs
   return await connection.until(signal, async (ended) => {
     const settings = { timeoutMs: Infinity, signal: ended }
-    const search = { connection, keys, settings, first, end, subscribedAt, calledAtMs }
-    return { revision: await findFirstNewWrite(search), skip: 0 }
+    const search = { connection, keys, settings, first, end, subscribedAt, waitedMs }
+    const revision = await connection.searchSlots.run(ended, () => findFirstNewWrite(search))
+    return { revision, skip: 0 }
   })
 }

@@ -43,18 +43,22 @@ export async function withRetry<Result>(
   })
 }
 
-/** Resolves when `keys` may have changed after `revision`, which includes temporary errors. */
+/**
+ * Resolves when `keys` may have changed after `revision`, which includes temporary errors. The first
+ * wait of a call rejects with `OVERLOADED` if the server has too many watches.
+ */
 export async function waitForChange(
   connection: StoreConnection,
   keys: KeyRange,
   revision: number,
-  signal: AbortSignal | undefined,
+  { signal, isFirst }: { readonly signal: AbortSignal; readonly isFirst: boolean },
 ): Promise<void> {
   await connection.until(signal, async (ended) => {
     try {
-      await connection.changed(keys, revision, ended)
+      await connection.changed(keys, revision, ended, isFirst ? 'new' : 'established')
     } catch (error) {
-      if (!isTemporary(error)) throw error
+      const isRefused = error instanceof KontikiError && error.code === 'OVERLOADED' && isFirst
+      if (isRefused || !isTemporary(error)) throw error
       await connection.sleep(retryMs, ended)
     }
   })

@@ -26,7 +26,7 @@ export class WatchStartRevisions {
   }
 
   /** Resolves with a watch's start revision, at least `least`. `ask` sends a linearizable query. */
-  add(least: () => number, ask: () => Promise<StoreResult>): Promise<number> {
+  add(least: () => number, ask: () => Promise<Answer>): Promise<number> {
     const first = this.#tail
     this.#waitingWatchCount += 1
     const beginning = ask()

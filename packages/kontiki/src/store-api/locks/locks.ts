@@ -16,6 +16,7 @@ import {
 } from '../../library/index.ts'
 import { type StoreConnection, textOf } from '../connection/connection.ts'
 import { StoreError } from '../connection/errors.ts'
+import { lazyIteration } from '../connection/interruptible.ts'
 import { LockBusyError, LockLostError } from '../connection/lock-errors.ts'
 import { markPermanent, waitForChange, withRetry } from '../connection/retry.ts'
 import { encodeHolder, ownLockHolder } from './holder.ts'
@@ -302,12 +303,18 @@ export class Election {
    * }
    * ```
    */
-  async *observe(
+  observe(
     settings: { readonly signal?: AbortSignal | undefined } = {},
   ): AsyncGenerator<ElectedLeader | null, void> {
-    const { signal } = knownOptions('observe', settings, ['signal'])
+    return lazyIteration(
+      () => knownOptions('observe', settings, ['signal']),
+      (_, signal) => this.#observe(signal),
+    )
+  }
+
+  async *#observe(signal: AbortSignal): AsyncGenerator<ElectedLeader | null, void> {
     let reported = { modRevision: -1, history: this.#connection.history }
-    for (;;) {
+    for (let isFirst = true; ; isFirst = false) {
       const read = (ended: AbortSignal) => this.#readLeader({ signal: ended })
       const { leader, key, revision, modRevision } = await withRetry(this.#connection, signal, read)
       const { history } = this.#connection
@@ -315,7 +322,8 @@ export class Election {
       reported = { modRevision, history }
       // Another candidate can only be elected once the leader's key is deleted.
       const keys = key === null ? this.#queue.keys : ({ kind: 'key', key } as const)
-      if (!history.aborted) await waitForChange(this.#connection, keys, revision, signal)
+      if (history.aborted) continue
+      await waitForChange(this.#connection, keys, revision, { signal, isFirst })
     }
   }
 
