@@ -1,0 +1,157 @@
+/**
+ * The figures of docs/reference/limits.md that are constants in the code: by the source file below
+ * `packages`, and by the constant's name. In each phrase of the page, `{}` stands for the figure.
+ */
+export const limits: Readonly<Record<string, Readonly<Record<string, string>>>> = {
+  'grpc/src/http-connection.ts': { pipelinedRequestsMax: 'HTTP requests on a connection | {} |' },
+  'kontiki/src/base/server-address.ts': {
+    serversMax: 'servers in a list | {}.',
+    nameBytesMax: "a server's name | 1 to {} bytes",
+  },
+  'kontiki/src/client/congestion-window.ts': {
+    initialWeight: 'after an idle second | {} log entries',
+    initialBytes: 'small writes of single keys, or {}.',
+    replicationShare: 'the writes in flight | {} of `timeoutMs`',
+  },
+  'kontiki/src/client/options.ts': { requestBytesMax: 'a command | {}, of which' },
+  'kontiki/src/disk/spare-descriptors.ts': { spareDescriptors: 'continues with {} descriptors' },
+  'kontiki/src/library/discovery-options.ts': { clusterSizeMax: 'voters with `discover` | {};' },
+  'kontiki/src/library/look-up.ts': { lookUpTimeoutMs: 'a look-up of `discover` | {},' },
+  'kontiki/src/machines/state-record.ts': {
+    encodedBytesMax: 'the result of `state()` | {} or',
+    compressedBytesMax: 'and {} after compression',
+  },
+  'kontiki/src/replica/queries.ts': { longQueriesMax: 'that one server works on | {} |' },
+  'kontiki/src/replica/snapshots.ts': { openSnapshotsMax: 'backups that run at once | {};' },
+  'kontiki/src/state-machine/codecs.ts': {
+    jsonDepthMax: 'the nesting of a JSON value | {} levels',
+  },
+  'kontiki/src/state-machine/session-machine.ts': {
+    failureLengthMax: 'without `reason` | {} characters',
+  },
+  'kontiki/src/store-api/channels/outbox.ts': {
+    messageBytesMax: 'a message of a channel | {} of JSON',
+    count: 'messages of one store object | {},',
+  },
+  'kontiki/src/store-api/connection/connection.ts': {
+    requestBytesMax: 'such as a key with its value | {}.',
+  },
+  'kontiki/src/store-api/locks/locks.ts': { namesMax: 'one call of `lock` | {} |' },
+  'kontiki/src/store-api/logins.ts': {
+    passwordLengthMax: 'bytes; {} characters;',
+    failuresOfUserMax: 'at one server | {} per user',
+    failuresOfAddressMax: 'and {} in all, per minute',
+    waitingHashesMax: 'a password hash | {},',
+    waitingHashesOfAddressMax: 'and {} per address',
+  },
+  'kontiki/src/store-api/memory.ts': {
+    baselineMemoryBytes: 'A busy server can need {} plus',
+    memoryPerQuotaByte: 'plus {} times its quota',
+    quotaBytesMin: '| less | {} |',
+  },
+  'kontiki/src/store-api/queues/bulk.ts': { pendingAddsMax: '`addAll` has in flight | {},' },
+  'kontiki/src/store-api/queues/endings.ts': { length: 'and its `errors` | {} characters' },
+  'kontiki/src/store-api/queues/settings.ts': {
+    nameBytesMax: 'the id of a job | 1 to {} bytes',
+    valueBytesMax: 'an input; a result | {} of JSON',
+    changesMax: "a job's `changes` | {} puts",
+    daysMax: 'and other times | {} days',
+    concurrencyMax: 'of one worker | {} |',
+  },
+  'kontiki/src/store-api/state-size.ts': { smallStateBytesMax: 'a state in memory above {} is' },
+  'kontiki/src/store-api/tasks/schedule.ts': { countedSlotsMax: '`MissedRunsError` counts | {} |' },
+  'kontiki/src/store-api/tasks/task-status.ts': {
+    textLengthMax: 'or error of a run | {} characters',
+  },
+  'kontiki/src/store/access.ts': {
+    accessItemsMax: 'permissions per role | {} each',
+    textBytesMax: 'each end of a range | {} bytes',
+    permissionKeyBytesMax: 'characters; {} bytes |',
+  },
+  'kontiki/src/store/expiries.ts': {
+    expiriesMax: 'keys that expire | {}.',
+    expiryBytes: 'Each takes {} bytes of the quota',
+  },
+  'kontiki/src/store/requests.ts': {
+    defaultOperationsMax: '| a transaction | {} conditions',
+    firstQuotaBytes: 'from 8 GiB | {} |',
+    transactionPartsMax: 'operations of a transaction | {} in all branches',
+  },
+  'kontiki/src/store/store-machine.ts': {
+    messageBytesMax: '| an answer | {}.',
+    bytesPerLease: 'Each lease takes {} bytes',
+  },
+  'kontiki/src/store/transactions.ts': {
+    rangesMax: 'the prefixes of a transaction | {},',
+    extraReadKeysMax: "the store's keys plus {} |",
+  },
+  'kontiki/src/transport/tcp-options.ts': {
+    clientsMax: 'clients (`--clients-max`) | {},',
+    evictAfterMs: 'has been idle for {}.',
+    undecidedMax: 'that have sent nothing | {},',
+    firstFrameTimeoutMs: 'a quarter of the open file limit; {} each',
+    serversMax: 'connections of other servers | {},',
+    stallTimeoutMs: 'disconnects it after {} without progress',
+    buffersBytesMax: 'and unread responses | {},',
+  },
+  'kontiki/src/wire/client-codec.ts': { forwardedBytesMax: 'raise it up to {};' },
+  'server/src/console/keys.ts': { historyMax: '; {} earlier values' },
+  'server/src/console/locks.ts': {
+    locksMax: '| locks | {},',
+    shownWaitersMax: 'with {} waiters each',
+    leasesMax: 'The console searches {} leases',
+    keysOfLeaseMax: 'and {} keys of each lease',
+    noteAfterMs: 'clients have waited {} for one holder',
+    stuckAfterMs: 'the holder has kept it for {} or',
+  },
+  'server/src/console/problems.ts': { contactMaxMs: 'unreachable or lagging after {},' },
+  'server/src/console/sql.ts': {
+    rowsMax: 'the SQL prompt | {} rows',
+    cellLengthMax: 'and {} characters of a value',
+    timeoutMs: 'A query has {},',
+  },
+  'server/src/console/tasks.ts': {
+    keysMax: 'those in the first {} keys',
+    overdueAfterMs: 'as overdue {} after its time',
+  },
+  'server/src/etcd-program/adjustments.ts': {
+    largestRequestBytes: '`--watch-progress-notify-interval` | {};',
+    intervalDaysMax: '; {} days | a warning',
+  },
+  'server/src/etcd/http/gateway.ts': {
+    defaultHeldBytesMax: 'responses of the gateway | {} |',
+    stallTimeoutMs: 'a client that does not read | {} |',
+  },
+  'server/src/etcd/http/monitoring.ts': { connectionsMax: 'the metrics port | {},' },
+  'server/src/etcd/index.ts': { defaultCallsMax: 'calls on a connection | {},' },
+  'server/src/etcd/protocol/json.ts': { requestsMax: 'and {} requests of a stream' },
+  'server/src/etcd/protocol/responses.ts': {
+    partBytes: 'Each response counts as {} plus',
+    itemBytes: 'plus {} bytes per key',
+  },
+  'server/src/etcd/services/alarms.ts': { alarmNamesMax: 'ever raised | about {} |' },
+  'server/src/etcd/services/backend.ts': { baseTimeoutMs: 'the time for a write | {} plus' },
+  'server/src/etcd/services/watches.ts': { defaultWatchesMax: '| watches | {} per server' },
+  'server/src/page/server.ts': { connectionsMax: 'connections to the console | {},' },
+  'sqlite/src/adapters/knex-client.ts': { max: "connections in Knex's pool | {} |" },
+  'sqlite/src/client/sql-summary.ts': { sqlLengthMax: 'at most {} characters of SQL' },
+  'sqlite/src/client/telemetry.ts': { batchTextsMax: 'and {} different statements' },
+  'sqlite/src/client/transaction.ts': { exclusiveHoldMs: 'a pause within a migration | {} |' },
+  'sqlite/src/engine/pieces.ts': {
+    writeBytesMax: 'or transaction, with its values | {} bytes',
+    pieceBytes: 'pieces of {} |',
+  },
+  'sqlite/src/engine/procedures.ts': { statementsMax: 'the statements of a procedure | {} |' },
+  'sqlite/src/member/database-file.ts': { queryTimeoutMsMax: 'its `timeoutMs`, at most {} |' },
+  'sqlite/src/member/helper-pool.ts': { queriesMax: 'slow queries that run at once | {} on' },
+  'sqlite/src/member/query-memory.ts': {
+    defaultQueryMemoryBytesMax: '`queryMemoryBytesMax`, by default {} |',
+  },
+  'sqlite/src/member/repairable-reads.ts': {
+    localResultBytesMax: 'about {} for a query on a member',
+  },
+  'sqlite/src/member/trials.ts': {
+    slowWriteMemoryMs: 'For {}, other slow trials',
+    graceMsMax: 'for twice as long, up to {} |',
+  },
+}
