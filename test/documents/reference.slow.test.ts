@@ -46,6 +46,20 @@ test('the settings of a function include those whose type is not exported', () =
   expect(openCluster).toContain('- `machinesOn` (')
 })
 
+test('a call leads to its settings, including the inherited ones', () => {
+  const sections = readText('docs/reference/settings.md').split('\n## ')
+  const settingsOf = (call: string) => {
+    const section = sections.find((one) => one.split('\n')[0]?.split(', ').includes(call))
+    return section?.match(/(?<=^- `)\w+/gm)
+  }
+  expect(settingsOf('store.put')).toEqual(expect.arrayContaining(['ttl', 'session', 'timeoutMs']))
+  expect(settingsOf('store.lock')).toEqual(expect.arrayContaining(['ttl', 'wait', 'signal']))
+  expect(settingsOf('queue.add')).toEqual(expect.arrayContaining(['delay', 'timeoutMs']))
+  expect(settingsOf('admin.addServer')).toEqual(expect.arrayContaining(['votes', 'force']))
+  expect(sections.find((one) => one.startsWith('Reads'))).toContain('`store.get`')
+  expect(sections.find((one) => one.startsWith('openServer'))).toContain('`dataDir`')
+})
+
 test('the reference of the errors and warnings is up to date', () => {
   expectCurrent('docs/reference/errors.md', errorsPage())
 })

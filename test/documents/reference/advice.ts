@@ -217,8 +217,9 @@ export const processWarnings: Advice = {
     of its candidates. Delete the key that the warning names, or rename the lock.`,
   KONTIKI_LOCK_NESTED: `A lock waits for an action of the same program, which is a deadlock if
     that action awaits the call. Lock once, in the outer function, with a list of names.`,
-  KONTIKI_NO_LEADER: `A client has found no leader for 10 seconds. Check its addresses and its
-    secret, and that a majority of the members run.`,
+  KONTIKI_NO_LEADER: `A member, or a client's \`ready()\`, has had no leader for 10 seconds. Check
+    that a majority of the members run and reach each other, with the same secret. For a client,
+    check its addresses too.`,
   KONTIKI_CONSOLE_WAITS: `A worker called \`serveConsole\`, which resolves only in the process
     that runs the member. Do not await the call in workers.`,
   KONTIKI_HELPER_DELAYED: `The system lacks descriptors, processes or memory for a helper process of

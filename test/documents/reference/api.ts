@@ -10,6 +10,7 @@ import {
   entries,
   exported,
   propertiesOf,
+  signaturesOf,
   summaryOf,
   typeOf,
 } from './sources.ts'
@@ -100,11 +101,16 @@ function inheritedCount(one: Export): number {
   return members.filter(({ declarations }) => !own.has(declarations?.[0]?.parent)).length
 }
 
-function usualLinks(): string[] {
-  return usualFunctions.map((name) => {
-    const { entry } = exported.find((one) => one.name === name) as Export
-    return `[${code(name)}](#${anchor(entry)})`
-  })
+/** A table's row is too narrow for several signatures, so such a function has a section. */
+function hasSection({ name, symbol }: Export): boolean {
+  return usualFunctions.includes(name) || signaturesOf(symbol).length > 1
+}
+
+/** Lists the shortest signature first, because it is the usual one. */
+function describeFunction({ name, entry, symbol }: Export): string[] {
+  const [signatures = '', meaning = ''] = rowOf(entry, name, symbol)
+  const overloads = signatures.split('<br>').sort((a, b) => a.length - b.length)
+  return [`### ${name}`, meaning, overloads.map((one) => `- ${one}`).join('\n')]
 }
 
 function describeEntry(entry: string, homes: Map<unknown, string>): string[] {
@@ -118,9 +124,15 @@ function describeEntry(entry: string, homes: Map<unknown, string>): string[] {
   const sections = new Map(byInheritance.map((one) => [one, describe(one, homes)]))
   if (values.length + types.length === 0) return []
   const ordered = withFirst(usualFunctions, values)
-  const rows = ordered.map(({ name, symbol }) => rowOf(entry, name, symbol))
+  const rows = ordered
+    .filter((one) => !hasSection(one))
+    .map(({ name, symbol }) => rowOf(entry, name, symbol))
+  const functions = ordered.filter(hasSection).flatMap(describeFunction)
+  const needsHeading = functions.length > 0 && rows.length > 0
   return [
     `## ${entry}`,
+    ...functions,
+    needsHeading ? `### Other exports of ${entry}` : '',
     rows.length > 0 ? table(['export', 'meaning'], rows) : '',
     ...types.flatMap((one) => sections.get(one) ?? []),
   ]
@@ -129,8 +141,9 @@ function describeEntry(entry: string, homes: Map<unknown, string>): string[] {
 export function apiPage(): string {
   const homes = new Map<unknown, string>()
   const sections = [...entries.keys()].flatMap((one) => describeEntry(one, homes))
+  const usual = usualFunctions.map((name) => `[${code(name)}](#${anchor(name)})`)
   return page('API', [
-    `Most programs need only ${usualLinks().join(', ')}.`,
+    `Most programs need only ${usual.join(', ')}.`,
     opening,
     ...sections,
     htmlReference,

@@ -73,7 +73,11 @@ export function meaningOf(section: string, name: string, comment: string): strin
   if (comment === '') return uncommented[`${section}.${name}`] ?? ''
   const page = pages[`${section}.${name}`]
   if (page === undefined) return comment
+  return `${shortened(comment)} [Details](../${page}).`
+}
+
+/** Returns the first sentence of a comment, and its default. */
+export function shortened(comment: string): string {
   const sentences = comment.split(/(?<=\.) (?=[A-Z`])/)
-  const kept = sentences.filter((sentence, i) => i === 0 || sentence.startsWith('Default: '))
-  return `${kept.join(' ')} [Details](../${page}).`
+  return sentences.filter((sentence, i) => i === 0 || sentence.startsWith('Default: ')).join(' ')
 }

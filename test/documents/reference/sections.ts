@@ -1,5 +1,6 @@
 /** Decides which page of the reference describes a type. */
 import ts from 'typescript'
+import { callsOf } from './calls.ts'
 import { anchor } from './markdown.ts'
 import {
   type Export,
@@ -40,7 +41,7 @@ const skipped = [
   'WithoutPromises',
 ]
 
-/** The first sections, with their types. Any other type of settings is a section with its name. */
+/** The first sections, with their types. Any other type of settings has its own section. */
 export const sectionsOfFunctions: Readonly<Record<string, readonly string[]>> = {
   openStore: ['StoreSettings'],
   connectStore: ['ConnectedStoreSettings'],
@@ -75,9 +76,22 @@ export function isSettings({ name, symbol }: Export): boolean {
   return /(Settings|Definition)$/.test(name) && !(symbol.flags & ts.SymbolFlags.Value)
 }
 
-/** Returns the heading of the section that has a type of settings. */
+/** Returns the section that has a type of settings: the name of a function, or that of the type. */
 export function sectionOf(type: string): string {
   return Object.entries(sectionsOfFunctions).find(([, types]) => types.includes(type))?.[0] ?? type
+}
+
+/** The headings for the types that so many calls take that a heading cannot name them. */
+export const generalHeadings: Readonly<Record<string, string>> = {
+  QuerySettings: 'Reads and SQL statements',
+  ProposeSettings: 'Writes',
+  OperationSettings: 'Other calls',
+}
+
+/** Returns the heading of a section, which names its calls. */
+export function headingOf(section: string): string {
+  if (section in sectionsOfFunctions) return section
+  return generalHeadings[section] ?? (callsOf(section).join(', ') || section)
 }
 
 /** All types of settings, including those that a function takes although no entry exports them. */
@@ -108,7 +122,7 @@ export function placeOf(type: ts.Symbol): string | null {
   const { name } = one ?? type
   if (skipped.includes(name)) return null
   if (one && isError(one)) return 'errors.md'
-  if (one && isSettings(one)) return `settings.md#${anchor(sectionOf(name))}`
+  if (one && isSettings(one)) return `settings.md#${anchor(headingOf(sectionOf(name)))}`
   if (one && isListed(one)) return `api.md#${anchor(name)}`
   return elsewhere[name] ?? `types.md#${anchor(name)}`
 }

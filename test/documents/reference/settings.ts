@@ -4,23 +4,23 @@ import { defaultClientOptions } from '../../../packages/kontiki/src/client/optio
 import { raftDefaults } from '../../../packages/kontiki/src/library/options.ts'
 import { raftOptions } from '../../../packages/kontiki/src/raft/index.ts'
 import { serviceOptions, snapshotOptions } from '../../../packages/kontiki/src/replica/index.ts'
-import { meaningOf } from './explained.ts'
+import { callsOf, compareCalls } from './calls.ts'
+import { meaningOf, shortened } from './explained.ts'
 import { anchor, code, page, table, withFirst } from './markdown.ts'
-import { sectionOf, sectionsOfFunctions, settingsTypes } from './sections.ts'
 import {
-  checker,
-  descriptionOf,
-  exported,
-  isMethod,
-  parameterTypesOf,
-  propertiesOf,
-  signaturesOf,
-  typeOf,
-} from './sources.ts'
+  generalHeadings,
+  headingOf,
+  sectionOf,
+  sectionsOfFunctions,
+  settingsTypes,
+} from './sections.ts'
+import { checker, descriptionOf, propertiesOf, typeOf } from './sources.ts'
 import { typeText } from './type-text.ts'
 
-const opening = `This page lists the settings of the library. [Command line](command-line.md) has
-the flags of \`kontiki serve\`.
+const opening = `This page lists the settings of the library under the names of their calls. Calls
+without settings of their own are listed under [Reads and SQL statements](#reads-and-sql-statements),
+[Writes](#writes) and [Other calls](#other-calls).
+[Command line](command-line.md) has the flags of \`kontiki serve\`.
 
 A setting whose name ends in \`Ms\` takes milliseconds, and one with \`Bytes\` in its name takes
 bytes. The settings of servers and clients also accept [strings](command-line.md#accepted-forms)
@@ -56,9 +56,19 @@ function settingsOf(section: string): ts.Symbol[] {
 /** Settings for which an overload of the function accepts more than their declared type. */
 const widerTypes: Readonly<Record<string, string>> = { 'openStore.thread': '`boolean | URL`' }
 
-function itemOf(section: string, setting: ts.Symbol): string {
-  const text = meaningOf(section, setting.name, descriptionOf(setting).join(' '))
+function linkTo(section: string): string {
+  return `[${headingOf(section)}](#${anchor(headingOf(section))})`
+}
+
+const repeatedLengthMax = 160
+
+/** A long description stands only in its `home`. Other sections have its start, and a link. */
+function itemOf(section: string, setting: ts.Symbol, home = section): string {
   const { name } = setting
+  const comment = descriptionOf(setting).join(' ')
+  const whole = meaningOf(home, name, comment)
+  const isLongRepeat = home !== section && whole === comment && comment.length > repeatedLengthMax
+  const text = isLongRepeat ? `${shortened(comment)} See ${linkTo(home)}.` : whole
   if (name in groups) return `- ${code(name)}: ${text} See [Tuning](#${name}).`
   const type = widerTypes[`${section}.${name}`] ?? typeText(setting, 'settings.md')
   return `- ${code(name)} (${type}): ${text}`
@@ -69,32 +79,21 @@ function keyOf(setting: ts.Symbol): string {
   return [setting.name, ...descriptionOf(setting)].join(' ')
 }
 
-/** Returns the most similar earlier section, if this one has most of its settings. */
-function baseOf(section: string, homes: Map<unknown, string>): string | undefined {
-  const keys = settingsOf(section).map(keyOf)
-  const similarity = (other: string): number => {
-    return settingsOf(other).reduce((sum, one) => sum + (keys.includes(keyOf(one)) ? 1 : -1), 0)
-  }
-  const similar = [...new Set(homes.values())].filter((other) => similarity(other) > 0)
-  return similar.sort((a, b) => similarity(b) - similarity(a))[0]
-}
-
-/** Describes each setting in the first section that has it. Later sections refer to that one. */
-function describe(section: string, homes: Map<unknown, string>): string[] {
+/** Describes each setting in the first section that has it. Later sections only name it. */
+function describeFunction(section: string, homes: Map<unknown, string>): string[] {
   const own: ts.Symbol[] = []
   const shared = new Map<string, string[]>()
-  const base = baseOf(section, homes)
-  const inBase = base === undefined ? [] : settingsOf(base).map(keyOf)
   for (const setting of settingsOf(section)) {
     const key = keyOf(setting)
-    const home = (inBase.includes(key) ? base : homes.get(key)) ?? section
-    if (!homes.has(key)) homes.set(key, home)
+    const home = homes.get(key) ?? section
+    homes.set(key, home)
     if (home === section) own.push(setting)
     else shared.set(home, [...(shared.get(home) ?? []), setting.name])
   }
-  const inherited = [...shared].map(([home, names]) => sharedWith(home, names))
-  const introduction = [usersOf(section), ...inherited].join(' ').trim()
-  return [`## ${section}`, introduction, ...listsOf(section, own)]
+  const inherited = [...shared].map(([home, names]) => {
+    return `${code(section)} also has these settings of ${linkTo(home)}: ${names.map(code).join(', ')}.`
+  })
+  return [`## ${section}`, ...listsOf(section, own), ...inherited]
 }
 
 function listsOf(section: string, settings: readonly ts.Symbol[]): string[] {
@@ -109,23 +108,33 @@ function listsOf(section: string, settings: readonly ts.Symbol[]): string[] {
   ]
 }
 
-/** Returns a sentence that names the functions and methods that take a type of settings. */
-function usersOf(type: string): string {
-  const members = exported.flatMap((one) => [one.symbol, ...propertiesOf(typeOf(one))])
-  const users = members.filter(isMethod).filter((method) => {
-    return signaturesOf(method).some((signature) => parameterTypesOf(signature).includes(type))
-  })
-  const names = [...new Set(users.map(({ name }) => code(name)))]
-  if (names.length === 0) return ''
-  return names.length > 6 ? 'Used by many calls.' : `Used by ${names.join(', ')}.`
+/** Pages link to these types by name, so each has a heading below that of its calls. */
+const typesWithHeadings = ['KeyvSettings', 'SessionSettings', 'SocketIoSettings']
+
+/** Lists all settings of a call, including those that its type inherits. */
+function describeCall(type: string, homes: Map<unknown, string>): string[] {
+  const items = settingsOf(type).map((one) => itemOf(type, one, homes.get(keyOf(one))))
+  const calls =
+    type in generalHeadings ? ` These calls take it: ${callsOf(type).map(code).join(', ')}.` : ''
+  return [
+    `## ${headingOf(type)}`,
+    typesWithHeadings.includes(type) ? `### ${type}` : `The type is ${code(type)}.${calls}`,
+    items.join('\n'),
+  ]
 }
 
-function sharedWith(home: string, names: readonly string[]): string {
-  const link = `[${home}](#${anchor(home)})`
-  const others = settingsOf(home).flatMap(({ name }) => (names.includes(name) ? [] : name))
-  if (others.length === 0) return `Extends ${link}.`
-  if (others.length >= names.length) return `Has ${names.map(code).join(', ')} of ${link}.`
-  return `Has the settings of ${link}, except ${others.map(code).join(', ')}.`
+/** Returns the sections of all calls that open no server and no client. */
+function describeCalls(): string[] {
+  const types = settingsTypes.map(({ name }) => name).filter((name) => sectionOf(name) === name)
+  // The smallest type that has a setting is the most general one, and describes it in full.
+  const homes = new Map<unknown, string>()
+  for (const type of types.toSorted((a, b) => settingsOf(b).length - settingsOf(a).length)) {
+    for (const setting of settingsOf(type)) homes.set(keyOf(setting), type)
+  }
+  const specific = types
+    .filter((type) => !(type in generalHeadings))
+    .sort((a, b) => compareCalls(headingOf(a), headingOf(b)))
+  return [...Object.keys(generalHeadings), ...specific].flatMap((one) => describeCall(one, homes))
 }
 
 /** For options without a doc comment of their own. */
@@ -156,15 +165,11 @@ function describeGroup([name, defaults]: [string, object]): string[] {
 }
 
 export function settingsPage(): string {
-  // Small types come first, so each shared setting is described in the most general type.
-  const others = settingsTypes
-    .map(({ name }) => sectionOf(name))
-    .sort((a, b) => settingsOf(a).length - settingsOf(b).length)
-  const sections = new Set([...Object.keys(sectionsOfFunctions), ...others])
   const homes = new Map<unknown, string>()
   return page('Settings', [
     opening,
-    ...[...sections].flatMap((section) => describe(section, homes)),
+    ...Object.keys(sectionsOfFunctions).flatMap((section) => describeFunction(section, homes)),
+    ...describeCalls(),
     '## Tuning',
     'Most programs need none of these options. Each table is the content of one setting of a ' +
       'server, as in `openStore({ raft: { heartbeatIntervalMs: 100 } })`. The setting `limits` ' +

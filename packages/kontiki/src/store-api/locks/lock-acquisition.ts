@@ -30,7 +30,10 @@ export interface LockSettings {
    * Default: `10s`.
    */
   readonly ttl?: number | string | undefined
-  /** Stops waiting for the lock. */
+  /**
+   * Stops waiting for the lock or the election. With `election.run`, it also aborts the signal of a
+   * running callback.
+   */
   readonly signal?: AbortSignal | undefined
   /**
    * How long to wait while others have the lock: seconds, a text such as `500ms`, or false for not
