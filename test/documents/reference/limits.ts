@@ -58,7 +58,7 @@ export const limits: Readonly<Record<string, Readonly<Record<string, string>>>> 
     daysMax: 'and other times | {} days',
     concurrencyMax: 'of one worker | {} |',
   },
-  'kontiki/src/store-api/state-size.ts': { smallStateBytesMax: 'a state in memory above {} is' },
+  'kontiki/src/store-api/state-size.ts': { smallStateBytesMax: 'a state in memory above {},' },
   'kontiki/src/store-api/tasks/schedule.ts': { countedSlotsMax: '`MissedRunsError` counts | {} |' },
   'kontiki/src/store-api/tasks/task-status.ts': {
     textLengthMax: 'or error of a run | {} characters',
@@ -102,9 +102,9 @@ export const limits: Readonly<Record<string, Readonly<Record<string, string>>>> 
     leasesMax: 'The console searches {} leases',
     keysOfLeaseMax: 'and {} keys of each lease',
     noteAfterMs: 'clients have waited {} for one holder',
-    stuckAfterMs: 'the holder has kept it for {} or',
+    stuckAfterMs: 'has kept the lock for {} or',
   },
-  'server/src/console/problems.ts': { contactMaxMs: 'unreachable or lagging after {},' },
+  'server/src/console/problems.ts': { contactMaxMs: 'unreachable or lagging | after {} |' },
   'server/src/console/sql.ts': {
     rowsMax: 'the SQL prompt | {} rows',
     cellLengthMax: 'and {} characters of a value',
@@ -112,7 +112,7 @@ export const limits: Readonly<Record<string, Readonly<Record<string, string>>>> 
   },
   'server/src/console/tasks.ts': {
     keysMax: 'those in the first {} keys',
-    overdueAfterMs: 'as overdue {} after its time',
+    overdueAfterMs: 'as overdue | {} after',
   },
   'server/src/etcd-program/adjustments.ts': {
     largestRequestBytes: '`--watch-progress-notify-interval` | {};',
