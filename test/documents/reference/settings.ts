@@ -17,9 +17,10 @@ import {
 import { checker, descriptionOf, propertiesOf, typeOf } from './sources.ts'
 import { typeText } from './type-text.ts'
 
-const opening = `This page lists the settings of the library under the names of their calls. Calls
-without settings of their own are listed under [Reads and SQL statements](#reads-and-sql-statements),
-[Writes](#writes) and [Other calls](#other-calls).
+const opening = `This page lists the settings of the library under the names of their calls.
+Calls without settings of their own are listed under
+[Reads and SQL statements](#reads-and-sql-statements), [Writes](#writes) and
+[Other calls](#other-calls).
 [Command line](command-line.md) has the flags of \`kontiki serve\`.
 
 A setting whose name ends in \`Ms\` takes milliseconds, and one with \`Bytes\` in its name takes
@@ -91,7 +92,8 @@ function describeFunction(section: string, homes: Map<unknown, string>): string[
     else shared.set(home, [...(shared.get(home) ?? []), setting.name])
   }
   const inherited = [...shared].map(([home, names]) => {
-    return `${code(section)} also has these settings of ${linkTo(home)}: ${names.map(code).join(', ')}.`
+    const list = names.map(code).join(', ')
+    return `${code(section)} also has these settings of ${linkTo(home)}: ${list}.`
   })
   return [`## ${section}`, ...listsOf(section, own), ...inherited]
 }
