@@ -27,6 +27,7 @@ const benchmarks = {
   redis: './dist/redis.js',
   queue: './dist/queue.js',
   broadcast: './dist/broadcast.js',
+  subscribers: './dist/subscribers.js',
   course: './course.mjs',
   store: './store.mjs',
   counts: './counts.mjs',
@@ -47,13 +48,17 @@ const benchmarks = {
 const usage = `usage: npm run bench -- [${Object.keys(benchmarks).join('|')}]... [options]
   --in-flight LIST     concurrent operations in closed loops (1,32,256,1000)
   --payload BYTES      size of a command (256)
-  --rounds N           runs of each benchmark, in turn, whose medians are printed (3; service: 1);
-                       failover, pauses, size and stalls run once
+  --rounds N           runs of each benchmark, in turn, whose medians are printed
+                       (3; service, subscribers: 1); failover, pauses, size and stalls run once
   --seconds S          duration of each measurement (3, after a second of warm-up;
                        etcd, queue: 2; redis: 1.5; broadcast: 2.5; service: 7)
   --kinds LIST         requests of stalls, workloads of etcd, redis, queue and sqlite,
-                       steps of size, callers of pauses, or events of service --minutes
-  --rate N             service: offer N requests a second, and do not search for the highest rate
+                       steps of size, parts of subscribers, callers of pauses,
+                       or events of service --minutes
+  --rate N             service: offer N requests a second, and do not search for the highest rate;
+                       subscribers: publish N messages a second (500)
+  --subscriptions LIST subscribers: the numbers of subscriptions (10000,100000)
+  --ended N            subscribers: how many subscriptions end in the kind ended (1000000)
   --minutes N          service: an endurance run at --rate, which verifies the data at its end
   --sizes LIST         size: GiB of keys and values in a store (0.4,4)
   --values LIST        size: bytes of a value (500,5000)
@@ -89,6 +94,8 @@ function readArguments() {
     kinds: { type: 'string' },
     sizes: { type: 'string', default: '0.4,4' },
     values: { type: 'string', default: '500,5000' },
+    subscriptions: { type: 'string', default: '10000,100000' },
+    ended: { type: 'string', default: '1000000' },
     systems: { type: 'string', default: 'kontiki,etcd,redis,postgres' },
     delay: { type: 'string', default: '0' },
     tls: { type: 'boolean', default: false },
@@ -143,6 +150,10 @@ const settings = {
   kinds: values.kinds?.split(','),
   sizesGiB: values.sizes.split(',').map((text) => numberOf('sizes', text, 16)),
   valueBytes: values.values.split(',').map((text) => Math.ceil(numberOf('values', text, 2 ** 20))),
+  subscriptionCounts: values.subscriptions
+    .split(',')
+    .map((text) => Math.ceil(numberOf('subscriptions', text, 200_000))),
+  endedSubscriptions: Math.ceil(numberOf('ended', values.ended, 100_000_000)),
   systems: values.systems.split(',').filter((system) => !['redis', 'postgres'].includes(system)),
   hasPostgres: values.systems.split(',').includes('postgres'),
   hasRedis: values.systems.split(',').includes('redis'),
@@ -164,7 +175,9 @@ if (settings.kinds !== undefined) {
   }
 }
 if (settings.minutes !== undefined && settings.rate === undefined) fail('--minutes needs --rate')
-if (settings.rate !== undefined && !names.includes('service')) fail('only service takes --rate')
+if (settings.rate !== undefined && !names.includes('service') && !names.includes('subscribers')) {
+  fail('only service and subscribers take --rate')
+}
 if (settings.baseline && !existsSync(join(settings.baseline, 'packages/kontiki/dist'))) {
   fail(`--baseline must be a built clone; ${values.baseline} is not`)
 }

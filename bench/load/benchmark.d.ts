@@ -16,6 +16,8 @@ export interface Settings {
   readonly payloadBytes: number
   readonly sizesGiB: readonly number[]
   readonly valueBytes: readonly number[]
+  readonly subscriptionCounts: readonly number[]
+  readonly endedSubscriptions: number
   readonly warmUpMs: number
   readonly measureMs: number
   readonly delayMs: number

@@ -28,7 +28,7 @@ function times(): Times {
 }
 
 /** Starts to measure. Returns the function that ends it. */
-export function startMeter(): () => Usage {
+export function startMeter(intervalMs = 1): () => Usage {
   const beforeBytes = process.memoryUsage.rss()
   let [pauseMs, ownPauseMs, pauseCpuMs, peakBytes] = [0, 0, 0, beforeBytes]
   let last = times()
@@ -43,7 +43,7 @@ export function startMeter(): () => Usage {
     if (samples++ % 16 === 0) peakBytes = Math.max(peakBytes, process.memoryUsage.rss())
     last = next
   }
-  const timer = setInterval(sample, 1)
+  const timer = setInterval(sample, intervalMs)
   return () => {
     clearInterval(timer)
     samples = 0
