@@ -61,7 +61,7 @@ async function startCluster(first: Release, migrations = [schema]) {
   const features = () => members.get('a')?.server.status().features
   const isActive = () =>
     features()?.active?.names.includes('disk.revision-4') === true && !features()?.unused?.length
-  return { client, restart, expectOnAll, features, isActive }
+  return { client, members, restart, expectOnAll, features, isActive }
 }
 
 test('a program with changes() is upgraded under writes, and loses no order', async () => {
@@ -115,6 +115,31 @@ test.each(['an upgraded', 'a new'])('%s cluster without changes() rolls back', a
     }
   }
   await expectOnAll('SELECT count(*) FROM changes', [[12]])
+})
+
+test('a large result is committed only when no member of 0.6.0 is left', async () => {
+  const earlier = (await loadRelease('0.6.0')).sqlite
+  const { members, restart, expectOnAll, isActive } = await startCluster(earlier)
+  const read = (isWriting: boolean) =>
+    (members.get('a') as current.Database).transaction(
+      async (tx) => {
+        if (isWriting) await tx.run('INSERT INTO orders DEFAULT VALUES')
+        return (await tx.all('SELECT zeroblob(2000000) FROM stock')).length
+      },
+      { timeoutMs: 60_000 },
+    )
+  await restart('b', current)
+  await restart('a', current)
+  // A member that lags runs its trial on the leader, which can still have the lower limit.
+  await expect(read(true)).rejects.toMatchObject({
+    code: expect.stringMatching(/^(NOT_ACTIVE|TOO_LARGE)$/),
+  })
+  await expectOnAll('SELECT count(*) FROM orders', [[0]])
+  await restart('c', current)
+  expect(await read(false)).toBe(1)
+  expect(await read(true)).toBe(1)
+  await waitFor('the activation', isActive)
+  await expectOnAll('SELECT count(*) FROM orders', [[1]])
 })
 
 test('a new store with a database rolls back', async () => {

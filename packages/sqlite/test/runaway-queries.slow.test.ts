@@ -89,6 +89,15 @@ test('a result of many small values needs little memory, and keeps its order', a
   expect(rows.length).toBe(150_000)
 })
 
+test('a large result of many small values needs little memory in a transaction too', async () => {
+  const { db } = new Copy({ migrations, queryMemoryBytesMax: defaultQueryMemoryBytesMax / 4 })
+  await using tx = await db.begin()
+  const { rows } = await tx.table(`SELECT 1000 * (a.rowid - 1) + b.rowid, 1, 2, 3
+    FROM t a CROSS JOIN t b LIMIT 600000`)
+  expect(rows.findIndex(([n], i) => n !== i + 1)).toBe(-1)
+  expect(rows.length).toBe(600_000)
+})
+
 test('a write has no limit, in its trial or as a log entry', async () => {
   const copy = new Copy(definition)
   await copy.db.run(`INSERT INTO sizes ${needs200Megabytes}`)

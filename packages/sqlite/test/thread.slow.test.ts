@@ -38,6 +38,7 @@ test('statements, transactions, large results, errors and backups work with a th
     await db.transaction(async (tx) => {
       await tx.run('INSERT INTO t VALUES (1, ?)', [Buffer.from('one')])
       report(await tx.all('SELECT n FROM t'))
+      report((await tx.get('SELECT zeroblob(33000000) AS data')).data.length)
     })
     report(String((await db.get('SELECT data FROM t', [], { consistency: 'stale' })).data))
     report((await db.get('SELECT zeroblob(3000000) AS data')).data.length)
@@ -53,6 +54,7 @@ test('statements, transactions, large results, errors and backups work with a th
     report(await failure(open({ migrations: ['CREATE TABLE other (n)'] })))`)
   expect(reports).toEqual([
     [{ n: 1 }],
+    33_000_000,
     'one',
     3_000_000,
     [true, 'SQLITE_CONSTRAINT_PRIMARYKEY'],

@@ -113,8 +113,8 @@ test('an endless migration fails, and a trial leaves nothing behind', async () =
 
 test('exec accepts a query with a large result', async () => {
   const { db } = new Copy({ migrations: [schema] })
-  await db.transaction((tx) => tx.exec('SELECT zeroblob(1000) FROM a'))
-  const read = db.transaction((tx) => tx.all('SELECT zeroblob(1000) FROM a'))
+  await db.transaction((tx) => tx.exec('SELECT zeroblob(10000) FROM a'))
+  const read = db.transaction((tx) => tx.all('SELECT zeroblob(10000) FROM a'))
   await expect(read).rejects.toMatchObject({ code: 'TOO_LARGE' })
 })
 

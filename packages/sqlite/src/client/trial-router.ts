@@ -4,11 +4,11 @@
  */
 import type { KontikiError, OperationSettings } from 'kontiki'
 import { Deadline } from 'kontiki/internal/library'
-import type { TrialRequest } from '../engine/requests.ts'
+import type { StepRequest } from '../engine/requests.ts'
 import { repeat } from '../engine/runtime.ts'
 import { type CopyLag, stallCheckMs } from './copy-lag.ts'
+import { askForStep } from './large-results.ts'
 import {
-  ask,
   latestIndex,
   needsLegacyFormat,
   type OwnRequests,
@@ -48,15 +48,15 @@ export class TrialRouter {
     this.#roundTripMs = route.runtime.now() - sentAt
   }
 
-  readonly send = async (request: TrialRequest, limits: OperationSettings): Promise<unknown> => {
+  readonly send = async (request: StepRequest, limits: OperationSettings): Promise<unknown> => {
     const route = this.#route
     const own = await this.#usableCopy(request, limits)
     this.#usesLeader = own === null
     if (own !== null) return this.#runInCopy(own, request)
     const sentAt = route.runtime.now()
-    const answer = await ask(route, request, limits).catch((error: KontikiError) => {
+    const answer = await askForStep(route, request, limits).catch((error: KontikiError) => {
       if (!needsLegacyFormat(error) || !route.copy?.requests) throw error
-      // For example, the result is too large for the network.
+      // A leader of an earlier release cannot send a large answer in pieces.
       this.#needsCopy = true
       return ['again', request.place]
     })
@@ -66,7 +66,7 @@ export class TrialRouter {
   }
 
   async #usableCopy(
-    { timeoutMs }: TrialRequest,
+    { timeoutMs }: StepRequest,
     { signal }: OperationSettings,
   ): Promise<OwnRequests | null> {
     const route = this.#route
@@ -102,8 +102,8 @@ export class TrialRouter {
   }
 
   /** Ends a trial that cannot get the file, so that the transaction sends its request again. */
-  #runInCopy(own: OwnRequests, request: TrialRequest): Promise<unknown> {
-    const hasFile = request.place === 'copy' || (request.kind === 'step' && request.from > 0)
+  #runInCopy(own: OwnRequests, request: StepRequest): Promise<unknown> {
+    const hasFile = request.place === 'copy' || request.from > 0
     if (hasFile || this.#needsCopy) return own.answer(request)
     const stopChecking = repeat(this.#route.runtime, stallCheckMs, () => {
       if (own.isBusyFollower()) own.answer({ kind: 'end', ticket: request.ticket }).catch(() => {})

@@ -9,9 +9,14 @@ export type Step = readonly [sql: string, params: unknown, expectRows: number | 
 
 /**
  * A statement of an interactive transaction. `rows` tells how many of its rows the program reads.
- * With `none`, the program only learns whether the statement has failed.
+ * With `none`, the program only learns whether the statement has failed. `allLarge` and
+ * `firstLarge` raise the size limit of the result. Before `revision4`, both mean `all`.
  */
-export type Call = readonly [sql: string, params: unknown, rows: 'all' | 'first' | 'none']
+export type Call = readonly [
+  sql: string,
+  params: unknown,
+  rows: 'all' | 'first' | 'none' | 'allLarge' | 'firstLarge',
+]
 
 /** A statement with the digest of the result or error that it had in its trial. */
 export type Recorded = readonly [call: Call, digest: Uint8Array, unseen?: UnreadCounters]

@@ -62,6 +62,9 @@ export function objectOf(names: readonly string[], values: readonly unknown[]): 
 /** The size limit of a result that passes through the log or the network. */
 export const resultBytesMax: number = 1024 * 1024
 
+/** The size limit for a query on a member or in a transaction. All members must agree on it. */
+export const largeResultBytesMax: number = 32 * 1024 * 1024
+
 /** Returns the error for a large result. Its text is fixed: members of all releases compare it. */
 export function tooLarge(bytesMax: number): SqlError {
   return new SqlError('TOO_LARGE', `the result has more than ${bytesMax} bytes: use LIMIT`)
@@ -80,6 +83,13 @@ const floatBytes = new Uint8Array(floatView.buffer)
 export function encode(value: unknown): Uint8Array {
   const writer = new ByteWriter()
   write(writer, value, 0)
+  return writer.finish()
+}
+
+/** Encodes values one after another, so that the bytes of two lists can be joined. */
+export function encodeEach(values: readonly unknown[]): Uint8Array {
+  const writer = new ByteWriter()
+  for (const value of values) write(writer, value, 0)
   return writer.finish()
 }
 
@@ -137,6 +147,13 @@ export function decode(bytes: Uint8Array): unknown {
   const value = read(reader, 0)
   if (!reader.isComplete) throw malformed()
   return value
+}
+
+export function decodeEach(bytes: Uint8Array): unknown[] {
+  const reader = new ByteReader(bytes)
+  const values: unknown[] = []
+  while (!reader.isComplete) values.push(read(reader, 0))
+  return values
 }
 
 export function malformed(): SqlError {

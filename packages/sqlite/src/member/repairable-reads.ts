@@ -1,10 +1,8 @@
 /** Reads of a member's own file. If a repair closes that file, they continue with the next one. */
 import { Deadline } from 'kontiki/internal/library'
 import type { OwnCopy } from '../client/route.ts'
+import { largeResultBytesMax } from '../engine/values.ts'
 import type { DatabaseFile } from './database-file.ts'
-
-/** The size limit of a result that a member reads from its own copy. */
-const localResultBytesMax = 32 * 1024 * 1024
 
 export class RepairableReads implements Pick<OwnCopy, 'read' | 'reaching'> {
   #file: DatabaseFile
@@ -49,7 +47,7 @@ export class RepairableReads implements Pick<OwnCopy, 'read' | 'reaching'> {
       return this.read(query, signal)
     }
     if (this.#isReplaced(file)) return again()
-    const table = file.read(query, localResultBytesMax, signal)
+    const table = file.read(query, largeResultBytesMax, signal)
     if (!(table instanceof Promise)) return table
     return table.catch((error) => (this.#isReplaced(file) ? again() : Promise.reject(error)))
   }

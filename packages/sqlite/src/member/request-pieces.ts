@@ -1,6 +1,11 @@
 /** Collects the pieces of large requests in a server's memory. */
 import { pieceBytes, piecesMax } from '../engine/pieces.ts'
-import { decodeRequest, isRequest, type PieceRequest, type Request } from '../engine/requests.ts'
+import {
+  decodeRequest,
+  isRequest,
+  type PieceRequest,
+  type WholeRequest,
+} from '../engine/requests.ts'
 import type { Runtime } from '../engine/runtime.ts'
 import { malformed } from '../engine/values.ts'
 
@@ -12,7 +17,7 @@ export class RequestPieces {
   readonly #requests = new Map<string, Uint8Array[]>()
 
   /** Returns the whole request; null while a piece is missing. */
-  add({ id, position, count, bytes }: PieceRequest, runtime: Runtime): Request | null {
+  add({ id, position, count, bytes }: PieceRequest, runtime: Runtime): WholeRequest | null {
     if (count > piecesMax || position >= count || bytes.length > pieceBytes) throw malformed()
     if (position === 0 && !this.#requests.has(id)) this.#begin(id, runtime)
     const pieces = this.#requests.get(id) ?? []

@@ -70,7 +70,23 @@ test('a transaction returns to its copy after many round trips to the leader', a
   expect(await clock.timeOf(tx.get(all))).toBe(0)
 })
 
-test('a result that is too large for the network waits for the copy', async () => {
+test.each([1e6, 3e6])('a result of %i bytes does not wait for the copy', async (bytes) => {
+  const { leader, follower, clock, localSteps } = await open()
+  const query = async (request: Uint8Array) => {
+    const response = await leader.route.query(request)
+    if (response.length > 600_000) throw new KontikiError('TOO_LARGE', 'notApplied', 'too large')
+    return response
+  }
+  const reading = leader.connect({ copy: follower.asOwnCopy(), query }).transaction(async (tx) => {
+    await tx.run(insert, ['own'])
+    const row = await tx.get<{ data: Buffer }>('SELECT zeroblob(?) AS data', [bytes])
+    return row?.data.length
+  })
+  expect(await clock.timeOf(reading)).toBeLessThan(50)
+  expect([await reading, localSteps()]).toEqual([bytes, 0])
+})
+
+test('a result that the leader cannot send in pieces waits for the copy', async () => {
   const { leader, follower, clock, catchUp } = await open()
   const query = async (bytes: Uint8Array) => {
     const response = await leader.route.query(bytes)

@@ -1,0 +1,96 @@
+/** The client's side of the results above 1 MiB in a transaction. */
+import { KontikiError, type OperationSettings } from 'kontiki'
+import { withoutRequestSpans } from 'kontiki/internal/library'
+import type { Command } from '../engine/commands.ts'
+import { SqlError } from '../engine/errors.ts'
+import { LargeResult } from '../engine/large-result.ts'
+import {
+  type AnswerPiece,
+  encodeRequest,
+  positionOf,
+  type StepRequest,
+} from '../engine/requests.ts'
+import { digestOutcome } from '../engine/transaction-commands.ts'
+import { decodeResponse, encode, errorCodeOf } from '../engine/values.ts'
+import { ask, isTooLargeToSend, isUnknownToServer, type Route, startDeadline } from './route.ts'
+
+/** Like `ask`, but fetches the answer in pieces if it is too large for the network. */
+export function askForStep(
+  route: Route,
+  request: StepRequest,
+  limits: OperationSettings,
+): Promise<unknown> {
+  const query = (bytes: Uint8Array): Promise<Uint8Array> =>
+    route.query(bytes, limits).catch(async (error: KontikiError) => {
+      const answer = isTooLargeToSend(error) ? await fetchAnswer(route, request, limits) : null
+      return answer ?? Promise.reject(error)
+    })
+  return ask({ query }, request)
+}
+
+/** Resolves with null if the server has not kept the answer, or runs an earlier release. */
+async function fetchAnswer(
+  route: Route,
+  request: StepRequest,
+  limits: OperationSettings,
+): Promise<Uint8Array | null> {
+  const deadline = startDeadline(route, limits)
+  const fetchPiece = async (offset: number): Promise<AnswerPiece | null> => {
+    const { ticket } = request
+    const bytes = encodeRequest({ kind: 'answer', ticket, statement: positionOf(request), offset })
+    try {
+      const response = await withoutRequestSpans(() => route.query(bytes, deadline.settings))
+      return decodeResponse(response) as AnswerPiece | null
+    } catch (error) {
+      if (isUnknownToServer(error)) return null
+      throw error
+    }
+  }
+  const first = await fetchPiece(0)
+  if (first === null) return null
+  const [id, length, firstBytes] = first
+  const pieces = [firstBytes]
+  for (let offset = firstBytes.length; offset < length; ) {
+    const piece = await fetchPiece(offset)
+    // Another server has answered, as after an election, so the statement must run again.
+    if (piece?.[0] !== id) return encode([['again', request.place]])
+    pieces.push(piece[2])
+    offset += piece[2].length
+  }
+  return Buffer.concat(pieces)
+}
+
+/**
+ * A commit that changes nothing, and makes the leader activate `revision4` if it can. Without that
+ * feature, its statement returns both rows, which is a conflict.
+ */
+function probe(): Command {
+  const firstRow = new LargeResult(() => [['column1'], [[1]], 0, 0], false)
+  const call = ['VALUES (1), (2)', [], 'firstLarge'] as const
+  return ['commit', ['', 0, true], [[call, digestOutcome(firstRow)]]]
+}
+
+const routesWithFeature = new WeakSet<Route>()
+
+/**
+ * Activates the feature that the commit of a large result needs, or throws. The leader cannot look
+ * into a commit in pieces, and a commit without the feature would fail as a mere conflict.
+ */
+export async function requireLargeResults(route: Route, limits: OperationSettings): Promise<void> {
+  if (routesWithFeature.has(route)) return
+  const response = await route.propose(encode(probe()), limits).catch(asNotApplied)
+  if (errorCodeOf(response) === 'CONFLICT') {
+    const problem = 'a transaction that writes cannot read more than 1 MiB in one query yet'
+    const remedy = 'for the first one, all members must be up, and run Kontiki 0.7 or later'
+    const missing = (await route.missingMembers?.()) ?? ''
+    throw new SqlError('NOT_ACTIVE', `${problem}: ${remedy}${missing}`)
+  }
+  decodeResponse(response)
+  routesWithFeature.add(route)
+}
+
+/** The probe may have been applied, but the transaction has not been sent. */
+function asNotApplied(error: unknown): never {
+  if (!(error instanceof KontikiError) || error.outcome === 'notApplied') throw error
+  throw new KontikiError(error.code, 'notApplied', 'the commit could not be sent', error)
+}
