@@ -1,6 +1,7 @@
 /** The commands in the log of a database, and the queries. Any client can send any bytes. */
 
 import { createHash } from 'node:crypto'
+import { ByteReader } from 'kontiki/internal/base/byte-reader.js'
 import { isBytes } from 'kontiki/internal/base/realms.js'
 import type { Position } from './checksum.ts'
 import { decode, encode, malformed } from './values.ts'
@@ -125,6 +126,15 @@ export function decodeCommand(bytes: Uint8Array): Command {
       : matchesShape(rest, commandShapes.get(kind))
   if (!isValid) throw malformed()
   return command as Command
+}
+
+/** The bytes of a `commit` up to its seed, without the seed's length and the three nulls. */
+const commitPrefix = encode(['commit', ['', null, null], null]).subarray(0, -4)
+
+/** Returns the seed of a valid `commit`, which is its ticket; null for any other command. */
+export function ticketOfCommit(bytes: Uint8Array): string | null {
+  if (!commitPrefix.every((byte, i) => bytes[i] === byte)) return null
+  return new ByteReader(bytes.subarray(commitPrefix.length)).text()
 }
 
 export function decodeQuery(bytes: Uint8Array): Query {
