@@ -47,8 +47,8 @@ export const mutantsOfTransactions = [
   {
     name: 'commit-ignores-reads',
     file: `${sqlite}/engine/transaction-commands.ts`,
-    replace: 'outcome instanceof SqlError) throw conflict(position)',
-    by: 'outcome instanceof SqlError) return []',
+    replace: '!Array.isArray(outcome)) throw conflict(position)',
+    by: '!Array.isArray(outcome)) return []',
     bug: 'a transaction commits although a row that it has read has changed',
     tests,
   },
