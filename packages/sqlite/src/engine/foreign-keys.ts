@@ -4,12 +4,79 @@
  */
 import type { Connection } from './connection.ts'
 import { codeOf, SqlError } from './errors.ts'
+import { tokensOf } from './sql-text.ts'
 
 /** The number of broken references in each table; Infinity if a parent key has no unique index. */
 type Orphans = ReadonlyMap<string, number>
 
-export function countOrphans(connection: Connection): Orphans {
-  const tables = "SELECT name FROM sqlite_schema WHERE type = 'table' ORDER BY name"
+type TableFilter = (table: string) => boolean
+
+const dependenciesQuery = `SELECT name, tbl_name, NULL FROM sqlite_schema WHERE type = 'index'
+  UNION ALL SELECT tbl_name, NULL, sql FROM sqlite_schema WHERE type = 'trigger'`
+const tablesQuery = "SELECT name, sql FROM sqlite_schema WHERE type = 'table' ORDER BY name"
+
+/** A statement shows a name with quotes in another form, and does not name the internal tables. */
+const hiddenNames = /['"`]|^(sqlite|_kontiki)_/
+/** The virtual table `t` stores its rows in tables such as `t_content`. */
+const shadowName =
+  /^(.*)_(config|content|data|docsize|idx|node|parent|rowid|segdir|segments|stat)$/s
+
+/**
+ * Call this before the statements run. It returns a function that throws if they have broken a
+ * foreign key. `write` names the write in the error.
+ */
+export function prepareKeyCheck(
+  connection: Connection,
+  statements: readonly string[],
+  write: string,
+): () => void {
+  if (!connection.isRevision2) return () => checkNoOrphans(connection, write)
+  const isAffected = findAffectedTables(connection, statements)
+  const before = countOrphans(connection, isAffected)
+  return () => checkNoNewOrphans(before, countOrphans(connection, isAffected), write)
+}
+
+/**
+ * Finds the tables that the statements can change, and their children. Release 0.6.0 checks all
+ * tables, so this must not miss one: any word that could be a name counts, also in a trigger.
+ */
+function findAffectedTables(connection: Connection, statements: readonly string[]): TableFilter {
+  const names = new Set([...new Set(statements)].flatMap(namesIn))
+  const dependencies = connection.own(dependenciesQuery).all()
+  for (let count = 0; count < names.size; ) {
+    count = names.size
+    for (const [name, table, trigger] of dependencies) {
+      if (!names.has(lowerCase(name))) continue
+      if (trigger === null) names.add(lowerCase(table))
+      else for (const next of namesIn(String(trigger))) names.add(next)
+    }
+  }
+  const mayChange = (table: string): boolean =>
+    names.has(table) || hiddenNames.test(table) || names.has(shadowName.exec(table)?.[1] ?? table)
+  const children = new Set<unknown>()
+  for (const [table, definition] of connection.own(tablesQuery).all()) {
+    if (parentsIn(String(definition)).some(mayChange)) children.add(table)
+  }
+  return (table) => children.has(table) || mayChange(lowerCase(table))
+}
+
+/** Returns the words of a statement, except the parents that a definition only refers to. */
+function namesIn(sql: string): string[] {
+  const tokens = tokensOf(sql)
+  if (tokens[0]?.text === 'select') return []
+  return tokens.filter((_, i) => tokens[i - 1]?.text !== 'references').map(({ name }) => name)
+}
+
+function parentsIn(definition: string): string[] {
+  const tokens = /references/i.test(definition) ? tokensOf(definition) : []
+  return tokens.filter((_, i) => tokens[i - 1]?.text === 'references').map(({ name }) => name)
+}
+
+function lowerCase(name: unknown): string {
+  return String(name).toLowerCase()
+}
+
+function countOrphans(connection: Connection, isAffected: TableFilter): Orphans {
   const count = (table: string): number => {
     try {
       return Number(
@@ -20,30 +87,27 @@ export function countOrphans(connection: Connection): Orphans {
       return Infinity
     }
   }
-  const names = connection.own(tables).all().flat().map(String)
-  return new Map(names.map((name) => [name, count(name)]))
+  const names = connection
+    .own(tablesQuery)
+    .all()
+    .map(([name]) => String(name))
+  return new Map(names.filter(isAffected).map((name) => [name, count(name)]))
 }
 
-/**
- * Throws if a table has more broken references than before. `write` names the write in the error.
- * `before` is null for an entry from before `revision2`: then any broken reference is an error.
- */
-export function checkNoNewOrphans(
-  connection: Connection,
-  before: Orphans | null,
-  write: string,
-): void {
-  const broken = (table: unknown): SqlError =>
-    new SqlError('SQLITE_CONSTRAINT_FOREIGNKEY', `${write} breaks a foreign key of ${table}`)
-  if (before === null) {
-    const orphan = connection.own('PRAGMA foreign_key_check').get()
-    if (orphan === undefined) return
-    throw broken(orphan[0])
-  }
-  const after = countOrphans(connection)
+function checkNoNewOrphans(before: Orphans, after: Orphans, write: string): void {
   // A new table may be a renamed one, so it may have as many orphans as a vanished table had.
   const renamed = [...before].flatMap(([table, count]) => (after.has(table) ? [] : count))
   for (const [table, count] of after) {
-    if (count > (before.get(table) ?? Math.max(0, ...renamed))) throw broken(table)
+    if (count > (before.get(table) ?? Math.max(0, ...renamed))) throw brokenKeyError(write, table)
   }
+}
+
+/** Before `revision2`, any broken reference is an error. */
+function checkNoOrphans(connection: Connection, write: string): void {
+  const orphan = connection.own('PRAGMA foreign_key_check').get()
+  if (orphan !== undefined) throw brokenKeyError(write, orphan[0])
+}
+
+function brokenKeyError(write: string, table: unknown): SqlError {
+  return new SqlError('SQLITE_CONSTRAINT_FOREIGNKEY', `${write} breaks a foreign key of ${table}`)
 }
