@@ -1,4 +1,4 @@
-/** Which writes with a loop over an index run on the event loop, and which in a helper process. */
+/** Which statements with a loop over an index run on the event loop, and which in a helper process. */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
@@ -73,13 +73,20 @@ test.each<[string, string, unknown[], string?]>([
   ['a second loop', `${remove} customer = ? AND note = (SELECT max(note) FROM orders)`, [1]],
   [
     'a loop inside another',
-    `UPDATE customers SET total = (SELECT count(*) FROM orders WHERE customer = ? AND note = total)
-      WHERE id IN (1, 2, 3)`,
+    `UPDATE orders SET note = (SELECT count(*) FROM orders o WHERE customer = ?1 AND o.id < orders.id)
+      WHERE customer = ?1`,
     [1],
   ],
   [
-    'values from another table',
-    'UPDATE orders SET note = (SELECT total FROM customers WHERE id = day) WHERE customer = ?',
+    'a large value from another table',
+    'UPDATE orders SET note = (SELECT total FROM customers WHERE id = ?1) WHERE customer = ?1',
+    [1],
+    'UPDATE customers SET total = zeroblob(300000)',
+  ],
+  [
+    'a key that the statement itself changes',
+    `UPDATE customers SET total = (SELECT count(*) FROM orders WHERE customer = total)
+      WHERE id = ?`,
     [1],
   ],
   [

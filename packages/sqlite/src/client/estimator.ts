@@ -8,7 +8,7 @@ import {
   uncertainMs,
 } from '../engine/needs-trial.ts'
 import { statementsOf } from '../engine/sql-text.ts'
-import { askLocalFirst, type Route } from './route.ts'
+import { askLocalFirst, isUnknownToServer, type Route } from './route.ts'
 
 export type WriteCommand = Extract<Command, readonly ['batch' | 'call' | 'migrate', ...unknown[]]>
 
@@ -20,6 +20,10 @@ export interface Estimate {
 
 /** How long estimates are cached. They expire, since another client can change the schema. */
 export const estimateCacheMs = 1000
+/** A write with a lower estimated duration needs no trial run, however short its timeout is. */
+export const trialThresholdMs = 5000
+/** A larger write is not measured. */
+const measuredBytesMax = 64 * 1024
 const cachedEstimatesMax = 1000
 /** In a batch with more statements than this, any table scan makes a trial run necessary. */
 const shortBatchMax = 100
@@ -36,10 +40,10 @@ export class Estimator {
     this.#route = route
   }
 
-  /** Estimates the duration of a write. `bytes` is the length of the encoded command. */
+  /** Estimates the duration of a write. `bytes` is the encoded command. */
   estimate(
     command: WriteCommand,
-    bytes: number,
+    bytes: Uint8Array,
     settings: OperationSettings,
   ): Estimate | Promise<Estimate> {
     this.#expireCache()
@@ -49,9 +53,28 @@ export class Estimator {
         ? statementsOf(command[2])
         : (command.slice(1) as Step[]).map(([sql]) => sql)
     if (statements.length <= shortBatchMax && statements.every((sql) => this.#estimates.has(sql))) {
-      return { ms: sumEstimates(statements, this.#estimates, bytes) }
+      const ms = sumEstimates(statements, this.#estimates, bytes.length)
+      return this.#measureIfLong({ ms }, bytes, settings)
     }
-    return this.#requestEstimate(statements, bytes, settings)
+    const requested = this.#requestEstimate(statements, bytes.length, settings)
+    return requested.then((estimate) => this.#measureIfLong(estimate, bytes, settings))
+  }
+
+  /**
+   * An estimate assumes that a search finds every row, so in a large database it would cause a trial.
+   * A server then counts the rows. If they grow meanwhile, the estimate still bounds the time.
+   */
+  #measureIfLong(
+    estimate: Estimate,
+    command: Uint8Array,
+    settings: OperationSettings,
+  ): Estimate | Promise<Estimate> {
+    const isLong = estimate.ms >= trialThresholdMs && estimate.ms < uncertainMs
+    if (!isLong || command.length > measuredBytesMax) return estimate
+    return askLocalFirst(this.#route, { kind: 'measure', command }, settings).then(
+      (isShort) => (isShort === true ? { ...estimate, ms: 0 } : estimate),
+      (error) => (isUnknownToServer(error) ? estimate : Promise.reject(error)),
+    )
   }
 
   isFastProcedure([kind, name, version]: WriteCommand): boolean {

@@ -2,6 +2,7 @@
  * Decides whether a write needs a trial (a dry run). A write skips it only if its time has a known
  * and small bound. Only the client acts on this decision, so it may differ between servers.
  */
+import { decodeCommand, type Step } from './commands.ts'
 import type { Connection } from './connection.ts'
 import type { Engine } from './engine.ts'
 import { tokensOf } from './sql-text.ts'
@@ -73,6 +74,26 @@ export function estimate(
     return estimateStatement(connection, sql, areRepeated ? Infinity : scanMs)
   })
   return estimates.includes(Infinity) || estimates.map((ms) => (ms < limitMs ? ms : uncertainMs))
+}
+
+/** Whether each statement of a batch reaches only a few rows of this copy with its parameters. */
+export function reachesFewRows({ connection, runtime }: Engine, bytes: Uint8Array): boolean {
+  const command = decodeCommand(bytes)
+  if (command[0] !== 'batch') return false
+  const endsAt = runtime.now() + analysisMsMax
+  connection.refresh()
+  return (command.slice(1) as Step[]).every(([sql, params], i) => {
+    if (sql.length > analyzedSqlLengthMax || isSchemaStatement(sql)) return false
+    if (i > 0 && runtime.now() > endsAt) return false
+    try {
+      const statement = connection.write(sql)
+      // The estimate of a quick statement is high only because of its triggers.
+      if (statement.isQuick) return statement.cost?.runs === 1
+      return connection.isQuick(statement, params)
+    } catch {
+      return false
+    }
+  })
 }
 
 /** Returns the estimate of a whole write, whose command has this number of bytes. */

@@ -1,0 +1,104 @@
+/** Reads from bytecode how often each instruction of a program can run. */
+import type { Instruction } from './bytecode.ts'
+import { type ControlFlow, jumpTargets, unknownCode } from './control-flow.ts'
+import { indexSeeks, type Search, type Searches } from './searches.ts'
+
+export type Loop =
+  /** One round for each row that one key of the search finds. */
+  | { readonly kind: 'search'; readonly search: Search }
+  /** One round for each row of an intermediate result. Each insert has the loops around it. */
+  | { readonly kind: 'intermediate'; readonly inserts: readonly (readonly Loop[])[] }
+
+/** The loops in a subroutine's callers are not around it, so it may do no work with cursors. */
+const cursorWork = /Seek|Next|Prev|Insert|NotExists|RowSet|Yield|Delete|Program/
+
+/** Its methods throw `unknownCode` for a loop whose number of rounds they cannot bound. */
+export class Loops {
+  /** The last instruction of each loop. It jumps back to the first one, at `p2`. */
+  readonly ends: readonly Instruction[]
+  readonly #flow: ControlFlow
+  readonly #searches: Searches
+  readonly #onceBlocks: readonly Instruction[]
+  /** Null while a loop is being read, since a recursion inserts into its own intermediate result. */
+  readonly #byEnd = new Map<Instruction, Loop | null>()
+
+  constructor(flow: ControlFlow, searches: Searches) {
+    this.#flow = flow
+    this.#searches = searches
+    this.#onceBlocks = flow.program.filter(({ opcode }) => opcode === 'Once')
+    this.ends = flow.program.filter((step) => this.#endsLoop(step))
+    for (const call of flow.program.filter(({ opcode }) => opcode === 'Gosub')) {
+      const last = flow.program.findLast(({ opcode, p1 }) => opcode === 'Return' && p1 === call.p1)
+      const body = flow.program.slice(call.p2, last?.at)
+      if (body.some(({ opcode }) => cursorWork.test(opcode))) throw unknownCode
+    }
+  }
+
+  /** Returns the ends of the loops that repeat an instruction. */
+  endsAround({ at }: Instruction): Instruction[] {
+    const once = this.#onceBlocks.findLast((block) => block.at < at && at < block.p2)
+    return this.ends.filter((end) => (once?.at ?? -1) < end.p2 && end.p2 <= at && at <= end.at)
+  }
+
+  around(step: Instruction): Loop[] {
+    return this.endsAround(step).map((end) => this.of(end))
+  }
+
+  of(end: Instruction): Loop {
+    const known = this.#byEnd.get(end)
+    if (known === null) throw unknownCode
+    if (known !== undefined) return known
+    this.#byEnd.set(end, null)
+    const loop = end.opcode === 'Goto' ? this.#readQueueLoop(end) : this.#readCursorLoop(end)
+    this.#byEnd.set(end, loop)
+    return loop
+  }
+
+  #endsLoop(step: Instruction): boolean {
+    const { program } = this.#flow
+    const { at, opcode, p2 } = step
+    if (opcode === 'Gosub' || jumpTargets(step).every((target) => target > at)) return false
+    // AUTOINCREMENT reads `sqlite_sequence`, which has one row for each such table.
+    if (/Next$|^Prev$/.test(opcode)) return this.#flow.openOf(step).table !== 'sqlite_sequence'
+    if (opcode !== 'Goto') throw unknownCode
+    // The program's start jumps back once, and so does an outer join that has found no row.
+    if (at === program.length - 1 || program[at - 1]?.opcode === 'NullRow') return false
+    if (/^(RowSetRead|Yield)$/.test(program[p2]?.opcode ?? '')) return true
+    throw unknownCode
+  }
+
+  #readCursorLoop(end: Instruction): Loop {
+    const open = this.#flow.openOf(end)
+    const ofCursor = this.#flow.program.filter(({ p1 }) => p1 === end.p1)
+    if (open.table === undefined) {
+      const inserts = ofCursor.filter(({ opcode }) => opcode.endsWith('Insert'))
+      return this.#intermediate(inserts, this.endsAround(open))
+    }
+    const seek = ofCursor.findLast(({ at, opcode }) => at < end.p2 && indexSeeks.test(opcode))
+    if (seek === undefined || this.#searches.endOf(seek).at !== end.p2) throw unknownCode
+    return { kind: 'search', search: this.#searches.of(seek) }
+  }
+
+  /** Reads a loop over a set of rowids, or over the rows that a coroutine yields. */
+  #readQueueLoop(end: Instruction): Loop {
+    const head = this.#flow.program[end.p2] as Instruction
+    const all = (wanted: string): Instruction[] =>
+      this.#flow.program.filter(({ opcode, p1 }) => opcode === wanted && p1 === head.p1)
+    if (head.opcode === 'RowSetRead') return this.#intermediate(all('RowSetAdd'), [])
+    const [start] = all('InitCoroutine')
+    const outer = this.endsAround(head).filter((one) => one !== end)
+    // A loop that is not around the coroutine's code would repeat that code unnoticed.
+    if (!start || outer.some((one) => !this.endsAround(start).includes(one))) throw unknownCode
+    return this.#intermediate(
+      all('Yield').filter((one) => one !== head),
+      outer,
+    )
+  }
+
+  /** Each round of the loops that end at `outer` begins with an empty result. */
+  #intermediate(inserts: readonly Instruction[], outer: readonly Instruction[]): Loop {
+    const innerLoops = (insert: Instruction): Loop[] =>
+      this.endsAround(insert).flatMap((end) => (outer.includes(end) ? [] : this.of(end)))
+    return { kind: 'intermediate', inserts: inserts.map(innerLoops) }
+  }
+}

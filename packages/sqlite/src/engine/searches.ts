@@ -1,0 +1,187 @@
+/**
+ * Reads from bytecode which keys a statement searches for. A key comes from parameters, constants,
+ * or the rows of other searches. Conditions that only filter rows are ignored, so a `Search`
+ * describes at least the rows that the statement visits.
+ */
+import type { Instruction } from './bytecode.ts'
+import { type ControlFlow, unknownCode, writes } from './control-flow.ts'
+import type { SqlValue } from './values.ts'
+
+export type Source =
+  | { readonly kind: 'parameter'; readonly position: number }
+  | { readonly kind: 'constant'; readonly value: SqlValue }
+  | { readonly kind: 'rowid'; readonly search: Search }
+  /** `position` counts the fields of the table or index that has this root page. */
+  | {
+      readonly kind: 'field'
+      readonly search: Search
+      readonly rootPage: number
+      readonly position: number
+    }
+
+export interface Key {
+  readonly sources: readonly Source[]
+  /** Whether null finds no row, as with `=`. With `IS`, it finds the rows that have null. */
+  readonly skipsNull: boolean
+}
+
+export interface Search {
+  readonly table: string
+  /** The root page of the index; null for a search by rowid. */
+  readonly index: number | null
+  /** The values for the leading columns of the index, or for the rowid. */
+  readonly keys: readonly Key[]
+}
+
+export const rowidSeeks: RegExp = /^(SeekRowid|NotExists)$/
+export const indexSeeks: RegExp = /^Seek(GE|GT|LE|LT)$/
+const otherMoves = /^(Rewind|Last|Found|NotFound|NoConflict|IfNoHope|NullRow)$/
+const rangeEnds = /^Idx(GE|GT|LE|LT)$/
+const keyLoads = /^(Variable|Integer|Int64|Real|String8|Null|S?Copy|Column|Rowid|IsNull|Affinity)$/
+
+const depthMax = 20
+const walksMax = 5000
+
+const nullSource: Source = { kind: 'constant', value: null }
+
+/** Its methods throw `unknownCode` for a key whose origin they cannot follow. */
+export class Searches {
+  readonly #flow: ControlFlow
+  /** The search of each seek; null while it is being read, since a key can depend on itself. */
+  readonly #bySeek = new Map<Instruction, Search | null>()
+  /** The columns of these tables can change after they were measured. */
+  readonly #writtenTables: ReadonlySet<string | undefined>
+  #walksLeft = walksMax
+
+  constructor(flow: ControlFlow) {
+    this.#flow = flow
+    const inserts = flow.program.filter(({ opcode }) => opcode === 'Insert')
+    this.#writtenTables = new Set(inserts.map((step) => flow.openOf(step).table))
+  }
+
+  /** Returns the search that begins with a seek. */
+  of(seek: Instruction): Search {
+    const known = this.#bySeek.get(seek)
+    if (known === null) throw unknownCode
+    if (known !== undefined) return known
+    this.#bySeek.set(seek, null)
+    const { table, p2: rootPage } = this.#flow.openOf(seek)
+    if (table === undefined) throw unknownCode
+    const isByRowid = rowidSeeks.test(seek.opcode)
+    const count = isByRowid ? 1 : this.#countEqualKeys(seek)
+    const keys = Array.from({ length: count }, (_, i) => this.keyAt(seek, seek.p3 + i))
+    const search = { table, index: isByRowid ? null : rootPage, keys }
+    this.#bySeek.set(seek, search)
+    return search
+  }
+
+  /** Returns the searches on whose rows the cursor `p1` of a step can stand; null for no row. */
+  under(step: Instruction): (Search | null)[] {
+    const movesCursor = ({ opcode, p1, p3 }: Instruction): boolean => {
+      if (opcode === 'DeferredSeek') return p3 === step.p1
+      return p1 === step.p1 && [rowidSeeks, indexSeeks, otherMoves].some((one) => one.test(opcode))
+    }
+    return this.#flow.lastBefore(step, movesCursor).flatMap((move) => {
+      if (move === null) return []
+      if (move.opcode === 'NullRow') return null
+      if (move.opcode === 'DeferredSeek') return this.under(move)
+      if (otherMoves.test(move.opcode)) throw unknownCode
+      return this.of(move)
+    })
+  }
+
+  /** Returns the instruction that ends the range of an index, which follows its seek. */
+  endOf(seek: Instruction): Instruction {
+    const end = this.#flow.program.find(({ at, opcode }) => at > seek.at && !keyLoads.test(opcode))
+    if (end?.p1 !== seek.p1 || end.p3 !== seek.p3 || !rangeEnds.test(end.opcode)) throw unknownCode
+    return end
+  }
+
+  keyAt(seek: Instruction, register: number): Key {
+    const { program } = this.#flow
+    let skipsNull = false
+    for (let at = seek.at - 1; keyLoads.test(program[at]?.opcode ?? ''); at--) {
+      const { opcode, p1, p2 } = program[at] as Instruction
+      skipsNull ||= opcode === 'IsNull' && p1 === register && p2 > seek.at
+    }
+    return { sources: this.#sourcesOf(seek, register, 0), skipsNull }
+  }
+
+  /** Counts the leading keys that are the same at both ends of the range. */
+  #countEqualKeys(seek: Instruction): number {
+    const end = this.endOf(seek)
+    const loads = this.#flow.program.slice(seek.at + 1, end.at)
+    const most = Math.min(Number(seek.p4), Number(end.p4))
+    let count = 0
+    while (count < most && !loads.some((load) => writes(load, seek.p3 + count))) count++
+    if (count === 0) throw unknownCode
+    return count
+  }
+
+  #sourcesOf(step: Instruction, register: number, depth: number): Source[] {
+    // Registers can be copied in a circle, or along very many paths.
+    if (depth > depthMax || --this.#walksLeft < 0) throw unknownCode
+    const writers = this.#flow.lastBefore(step, (one) => writes(one, register))
+    return writers.flatMap((writer) =>
+      writer === null ? nullSource : this.#writtenBy(writer, register, depth + 1),
+    )
+  }
+
+  #writtenBy(writer: Instruction, register: number, depth: number): Source[] {
+    const { opcode, p1, p2, p4 } = writer
+    switch (opcode) {
+      case 'Variable':
+        return [{ kind: 'parameter', position: p1 - 1 }]
+      case 'Integer':
+        return [{ kind: 'constant', value: BigInt(p1) }]
+      case 'Int64':
+        return [{ kind: 'constant', value: BigInt(p4) }]
+      case 'String8':
+        return [{ kind: 'constant', value: p4 }]
+      case 'Null':
+      case 'SoftNull':
+        return [nullSource]
+      case 'Copy':
+      case 'SCopy':
+      case 'IntCopy':
+        return this.#sourcesOf(writer, p1 + register - p2, depth)
+      case 'RowSetRead':
+        return this.#all('RowSetAdd', p1).flatMap((add) => this.#sourcesOf(add, add.p2, depth))
+      case 'Column':
+      case 'Rowid':
+      case 'IdxRowid':
+        return this.#readBy(writer, depth)
+      default:
+        throw unknownCode
+    }
+  }
+
+  #readBy(read: Instruction, depth: number): Source[] {
+    const { opcode, table, p2: rootPage } = this.#flow.openOf(read)
+    if (opcode === 'OpenEphemeral') return this.#intermediateValues(read, depth)
+    const isField = read.opcode === 'Column'
+    if (table === undefined || (isField && this.#writtenTables.has(table))) throw unknownCode
+    return this.under(read).map((search): Source => {
+      if (search === null) return nullSource
+      if (!isField) return { kind: 'rowid', search }
+      return { kind: 'field', search, rootPage, position: read.p2 }
+    })
+  }
+
+  /** Follows a value through an intermediate result, such as the list of `IN`. */
+  #intermediateValues({ opcode, p1, p2 }: Instruction, depth: number): Source[] {
+    return [...this.#all('Insert', p1), ...this.#all('IdxInsert', p1)].flatMap((insert) => {
+      if (opcode !== 'Column') return this.#sourcesOf(insert, insert.p3, depth)
+      return this.#flow
+        .lastBefore(insert, (one) => writes(one, insert.p2))
+        .flatMap((record) => {
+          if (record?.opcode !== 'MakeRecord' || p2 >= record.p2) throw unknownCode
+          return this.#sourcesOf(record, record.p1 + p2, depth)
+        })
+    })
+  }
+
+  #all(opcode: string, p1: number): Instruction[] {
+    return this.#flow.program.filter((step) => step.p1 === p1 && step.opcode === opcode)
+  }
+}

@@ -1,0 +1,208 @@
+/** Joins, lists, cascades and inserts run on the event loop only while they reach few rows. */
+import { beforeEach, expect, onTestFinished, test } from 'vitest'
+import { decodeCommand } from '../../src/engine/commands.ts'
+import { Connection } from '../../src/engine/connection.ts'
+import { decodeRequest, isRequest } from '../../src/engine/requests.ts'
+import { encodeError, malformed } from '../../src/engine/values.ts'
+import type { Database } from '../../src/index.ts'
+import { requireDriver, SimulatedCopy } from './simulated.ts'
+
+beforeEach(requireDriver)
+
+const numbers = (count: number) =>
+  `WITH n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT ${count})`
+
+/**
+ * User 1 has posts 1 and 2, each with a comment. User 2 has post 3, with 200 comments. User 3 has
+ * the large post 4. User 4 has 200 posts. No post has an editor, and no index covers the likes.
+ */
+const schema = `
+  CREATE TABLE users (id INTEGER PRIMARY KEY AUTOINCREMENT, email TEXT UNIQUE, mentor);
+  CREATE TABLE posts (id INTEGER PRIMARY KEY, author INTEGER REFERENCES users ON DELETE CASCADE,
+    editor TEXT REFERENCES users (email) ON DELETE SET NULL, body);
+  CREATE TABLE comments (id INTEGER PRIMARY KEY, post INTEGER REFERENCES posts ON DELETE CASCADE,
+    parent INTEGER REFERENCES comments ON DELETE CASCADE, text);
+  CREATE TABLE photos (id INTEGER PRIMARY KEY, owner TEXT REFERENCES albums (name));
+  CREATE TABLE albums (name TEXT UNIQUE);
+  CREATE TABLE likes (photo INTEGER REFERENCES photos);
+  CREATE INDEX by_author ON posts (author);
+  CREATE INDEX by_editor ON posts (editor);
+  CREATE INDEX by_post ON comments (post);
+  CREATE INDEX by_parent ON comments (parent);
+  INSERT INTO users (email) VALUES ('ada'), ('bob'), (NULL), ('dan');
+  INSERT INTO albums VALUES ('trip');
+  INSERT INTO posts (author, body) VALUES (1, ''), (1, ''), (2, ''), (3, zeroblob(300000));
+  INSERT INTO posts (author) ${numbers(200)} SELECT 4 FROM n;
+  INSERT INTO comments (post) VALUES (1), (2);
+  INSERT INTO comments (post) ${numbers(200)} SELECT 3 FROM n`
+
+function open(setUp = ''): Connection {
+  const connection = new Connection(':memory:')
+  onTestFinished(() => connection.close())
+  connection.driver.exec(`${schema}; ${setUp}`)
+  connection.refresh()
+  return connection
+}
+
+function isQuick(sql: string, params: unknown[], setUp?: string): boolean {
+  const connection = open(setUp)
+  const statement = sql.startsWith('SELECT') ? connection.query(sql) : connection.write(sql)
+  return connection.isQuick(statement, params)
+}
+
+const commentsOfUser = `SELECT DISTINCT c.* FROM posts p LEFT JOIN comments c ON c.post = p.id
+  WHERE p.author = ? ORDER BY c.text`
+const removeUser = 'DELETE FROM users WHERE id = ? RETURNING id'
+const addPhoto = 'INSERT INTO photos (owner) VALUES (?) RETURNING id'
+const list = (count: number) => new Array(count).fill('?').join()
+
+test.each<[string, unknown[], unknown[]]>([
+  ['SELECT * FROM posts WHERE author = ?', [1], [4]],
+  ['SELECT * FROM posts WHERE author = ?', [1], [3]],
+  ['SELECT * FROM posts WHERE author = ? AND id < ? ORDER BY id DESC', [1, 999], [4, 999]],
+  ['SELECT * FROM posts WHERE editor IS ?', ['ada'], [null]],
+  [`SELECT id FROM posts WHERE author IN (${list(3)})`, [1, 2, null], [1, 2, 4]],
+  ['SELECT id FROM posts WHERE author IN (1, ?, 2)', [0], ['4']],
+  ['SELECT author, count(*) FROM posts WHERE author IN (?, ?) GROUP BY author', [1, 2], [1, 4]],
+  [commentsOfUser, [1], [2]],
+  ['SELECT * FROM users u JOIN posts p ON p.author = u.id WHERE email = ?', ['ada'], ['dan']],
+  ['SELECT * FROM users u JOIN posts p ON p.editor IS u.email WHERE u.id = ?', [1], [3]],
+  [
+    `SELECT (SELECT json_group_array(id) FROM
+      (SELECT * FROM posts WHERE author = u.id ORDER BY body LIMIT 5)) FROM users u WHERE id = ?`,
+    [1],
+    [4],
+  ],
+  ['UPDATE posts SET body = 1 WHERE author IN (?, ?) RETURNING id', [1, 2], [1, 4]],
+  ['DELETE FROM comments WHERE post IN (SELECT id FROM posts WHERE author = ?)', [1], [2]],
+  [removeUser, [1], [2]],
+  [removeUser, [1], [3]],
+  [removeUser, [1], [4]],
+  ['DELETE FROM posts WHERE author = ?', [1], [2]],
+  [addPhoto, ['trip'], ['missing']],
+  [addPhoto, [null], ['missing']],
+  ['INSERT INTO photos (owner) VALUES (?), (?), (?)', ['trip', null, 'trip'], ['trip', null, 'x']],
+])('%s is quick with %j, and not with %j', (sql, few, many) => {
+  expect([isQuick(sql, few), isQuick(sql, many)]).toEqual([true, false])
+})
+
+test.each([
+  ['INSERT INTO users (email) VALUES (?) RETURNING id'],
+  ['INSERT INTO users (email) VALUES (?) ON CONFLICT DO UPDATE SET mentor = 1 RETURNING *'],
+  ['INSERT INTO posts (author) VALUES (?), (?) RETURNING id'],
+  ['INSERT INTO albums VALUES (?) RETURNING name'],
+])('%s is always quick', (sql) => {
+  expect(open().write(sql)).toMatchObject({ isQuick: true, cost: { scans: false } })
+})
+
+test('null finds no rows with `=`, and has no children', () => {
+  expect(isQuick('SELECT * FROM posts WHERE editor = ?', [null])).toBe(true)
+  expect(isQuick(removeUser, [3], 'DELETE FROM posts WHERE id = 4')).toBe(true)
+})
+
+test.each<[string, string, unknown[], string?]>([
+  ['many rows that it sets to null', removeUser, [1], "UPDATE posts SET editor = 'ada'"],
+  ['a large grandchild', removeUser, [1], 'UPDATE comments SET text = zeroblob(3e5) WHERE id = 2'],
+  ['a long chain', removeUser, [1], 'UPDATE comments SET parent = id - 1 WHERE id > 1'],
+  ['a grandchild without an index', removeUser, [1], 'DROP INDEX by_post'],
+  [
+    'a large child that shares the rowid',
+    removeUser,
+    [1],
+    `CREATE TABLE details (id INTEGER PRIMARY KEY REFERENCES posts ON DELETE CASCADE, data);
+      INSERT INTO details VALUES (1, zeroblob(3e5))`,
+  ],
+  [
+    'children in the collation of their key',
+    'DELETE FROM tags WHERE name = ?',
+    ['raft'],
+    `CREATE TABLE tags (name TEXT COLLATE NOCASE UNIQUE); INSERT INTO tags VALUES ('raft');
+      CREATE TABLE uses (tag TEXT COLLATE NOCASE REFERENCES tags (name) ON DELETE CASCADE);
+      CREATE INDEX by_tag ON uses (tag); INSERT INTO uses ${numbers(200)} SELECT 'RAFT' FROM n`,
+  ],
+  [
+    'a trigger in its cascade',
+    removeUser,
+    [1],
+    `CREATE TRIGGER t AFTER DELETE ON comments BEGIN UPDATE posts SET body = 1 WHERE author = 4; END`,
+  ],
+  ['a replaced parent', 'REPLACE INTO users (id) VALUES (?)', [4]],
+  [
+    'a changed parent key',
+    'UPDATE users SET email = ? WHERE id = ?',
+    ['eve', 1],
+    "UPDATE posts SET editor = 'ada'",
+  ],
+  ['a computed parent key', addPhoto.replace('?', "? || 'x'"), ['trip']],
+  [
+    'a deferred key without an index',
+    'INSERT INTO albums VALUES (?) RETURNING name',
+    ['new'],
+    'CREATE TABLE covers (album REFERENCES albums (name) DEFERRABLE INITIALLY DEFERRED)',
+  ],
+  [
+    'a join that multiplies its rows',
+    'SELECT count(*) FROM posts a, posts b WHERE a.author = ?1 AND b.author = ?1',
+    [4],
+    'DELETE FROM posts WHERE id > 60',
+  ],
+  [
+    'one row that it reads many times',
+    'SELECT u.mentor FROM posts p CROSS JOIN users u ON u.id = p.author WHERE p.author = ?',
+    [4],
+    'DELETE FROM posts WHERE id > 60; UPDATE users SET mentor = zeroblob(1e5)',
+  ],
+  [
+    'the nulls of an outer join as keys',
+    `SELECT * FROM posts p LEFT JOIN users u ON u.id = ?
+      LEFT JOIN posts q ON q.editor IS u.email WHERE p.id = ?`,
+    [99, 1],
+  ],
+  ['a scan inside a search', 'SELECT * FROM posts p CROSS JOIN likes WHERE p.author = ?', [1]],
+])('a statement with %s is not quick', (_, sql, params, setUp) => {
+  expect(isQuick(sql, params, setUp)).toBe(false)
+})
+
+test.each<[string, boolean]>([
+  [removeUser, true],
+  ['DELETE FROM comments WHERE post IN (SELECT id FROM posts WHERE author = ?)', true],
+  [addPhoto, true],
+  ['INSERT INTO photos (owner) SELECT name FROM albums', false],
+  [
+    `INSERT INTO likes WITH own AS MATERIALIZED (SELECT author FROM posts WHERE author = ?)
+      SELECT p.id FROM own CROSS JOIN posts p ON p.author = own.author`,
+    false,
+  ],
+  [
+    'INSERT INTO likes SELECT b.id FROM posts a, posts b WHERE a.author = ? AND b.author = ?',
+    false,
+  ],
+  [
+    `UPDATE comments SET text = (SELECT count(*) FROM posts WHERE author = ? AND id < comments.id)
+      WHERE post = ?`,
+    false,
+  ],
+])('the time of %s is linear: %s', (sql, isLinear) => {
+  expect(open().write(sql).cost).toEqual(isLinear ? expect.objectContaining({ scans: true }) : null)
+})
+
+test('in a large database, a write is tried only if it reaches many rows', async () => {
+  const copy = new SimulatedCopy({
+    migrations: [`${schema}; CREATE TABLE large AS SELECT zeroblob(1e7)`],
+  })
+  const isTried = async (db: Database, author: number) => {
+    const step = { sql: 'UPDATE posts SET body = 1 WHERE author = ?', params: [author] }
+    await db.batch(new Array(20).fill(step), { timeoutMs: 5000 })
+    return decodeCommand(copy.log.at(-1)?.command as Uint8Array)[2]
+  }
+  for (const db of [copy.db, copy.connect({ copy: copy.asOwnCopy() })]) {
+    expect([await isTried(db, 1), await isTried(db, 4)]).toEqual([false, true])
+  }
+  const ofEarlierRelease = copy.connect({
+    query: async (bytes) =>
+      isRequest(bytes) && decodeRequest(bytes).kind === 'measure'
+        ? encodeError(malformed())
+        : copy.route.query(bytes),
+  })
+  expect(await isTried(ofEarlierRelease, 1)).toBe(true)
+})
