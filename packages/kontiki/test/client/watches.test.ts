@@ -110,3 +110,22 @@ test('a watch that moves to another server is not new there', () => {
     [{ isFirst: false }],
   ])
 })
+
+test("an earlier release's answer to a cancellation does not end a watch that has moved", () => {
+  const { world, cluster, client, watch, outcomes, received } = setUp()
+  const [leader] = cluster.servers as [FakeServer]
+  const usual = leader.handle
+  leader.handle = (request, respond) => {
+    const isCancellation = request.kind === 'watchRequest' && request.query.length === 0
+    if (isCancellation) respond(responseTo(request, { changes: Uint8Array.of(0) }))
+    else if (request.kind === 'watchRequest') usual(request, respond)
+  }
+  watch()
+  world.run(10)
+  expect(received([leader])).toHaveLength(1)
+  // A command without a session keeps the connection to the silent leader in use.
+  client.core.request(Uint8Array.of(1), { session: false }, () => {})
+  world.run(2000)
+  expect(received([leader]).some(({ query }) => query.length === 0)).toBe(true)
+  expect(outcomes).toEqual([])
+})
