@@ -30,6 +30,13 @@ interface Watcher {
   isReady: boolean
 }
 
+/** Requests that no longer wait, and whose watches are still to be closed. */
+interface EndedWatchers {
+  readonly watchers: Iterator<Watcher>
+  /** Their reply; null for none. */
+  readonly why: Failure | null
+}
+
 interface WatchServiceParts {
   readonly server: Pick<RaftDriver, 'soon'>
   readonly machine: Pick<SessionMachine, 'openWatch'>
@@ -40,6 +47,9 @@ interface WatchServiceParts {
 
 /** Time for answering watches in one turn of the event loop, well below a heartbeat interval. */
 const turnBudgetMs: Milliseconds = 10
+
+/** This many watches are closed in the turn in which their connection ends. */
+const closedAtOnceMax = 1000
 
 /** Watches fail after this many role changes without a leader. A normal election needs fewer. */
 const leaderlessRoleChangesMax = 4
@@ -62,7 +72,9 @@ export class WatchService {
   readonly #ordinary: WatchPool
   readonly #readyUrgent = new Fifo<Watcher>()
   readonly #readyOrdinary = new Fifo<Watcher>()
-  #isAnswering = false
+  /** One connection can have so many watches that closing them takes several turns. */
+  readonly #ended = new Fifo<EndedWatchers>()
+  #isWorkScheduled = false
   #nextWarningAt: Milliseconds = Number.NEGATIVE_INFINITY
   /** Changes of this server's role since it last had a leader. */
   #leaderlessRoleChanges = 0
@@ -99,7 +111,8 @@ export class WatchService {
 
   /** Forgets the requests of a connection that has ended. */
   forget(reply: Reply): void {
-    for (const watcher of this.#watchers.get(reply)?.values() ?? []) this.#remove(watcher)
+    this.#detach(reply, null)
+    this.#closeEndedSoon()
   }
 
   notice(notice: Notice): void {
@@ -110,15 +123,48 @@ export class WatchService {
       return
     }
     this.#leaderlessRoleChanges += 1
-    if (this.#leaderlessRoleChanges > leaderlessRoleChangesMax) this.end(noLeader)
+    if (this.#leaderlessRoleChanges > leaderlessRoleChangesMax) this.refuseAll(noLeader)
   }
 
-  /** Removes all waiting requests. They fail with `why`, or get no reply if it is null. */
+  /** Makes all waiting requests fail, over as many turns as that takes. */
+  refuseAll(why: Failure): void {
+    for (const reply of [...this.#watchers.keys()]) this.#detach(reply, why)
+    this.#closeEndedSoon()
+  }
+
+  /** Removes all requests at once. They fail with `why`, or get no reply if it is null. */
   end(why: Failure | null): void {
-    for (const watcher of [...this.#watchers.values()].flatMap((byId) => [...byId.values()])) {
-      this.#remove(watcher)
-      if (why !== null) watcher.reply(responseTo(watcher, why))
+    if (why === null) {
+      for (const { watchers } of this.#ended.takeAll()) this.#ended.push({ watchers, why })
     }
+    for (const reply of [...this.#watchers.keys()]) this.#detach(reply, why)
+    while (this.#ended.length > 0) this.#closeNextEnded()
+  }
+
+  #detach(reply: Reply, why: Failure | null): void {
+    const watchers = this.#watchers.get(reply)?.values()
+    this.#watchers.delete(reply)
+    if (watchers !== undefined) this.#ended.push({ watchers, why })
+  }
+
+  #closeEndedSoon(): void {
+    for (let left = closedAtOnceMax; left > 0 && this.#ended.length > 0; left--) {
+      this.#closeNextEnded()
+    }
+    if (this.#ended.length > 0) this.#scheduleWork()
+  }
+
+  #closeNextEnded(): void {
+    const ended = this.#ended.first
+    if (ended === undefined) return
+    const next = ended.watchers.next()
+    if (next.done === true) {
+      this.#ended.shift()
+      return
+    }
+    const watcher = next.value
+    this.#release(watcher)
+    if (ended.why !== null) watcher.reply(responseTo(watcher, ended.why))
   }
 
   #poolOf(isUrgent: boolean): WatchPool {
@@ -161,6 +207,10 @@ export class WatchService {
     const watchers = this.#watchers.get(watcher.reply)
     watchers?.delete(watcher.requestId)
     if (watchers?.size === 0) this.#watchers.delete(watcher.reply)
+    this.#release(watcher)
+  }
+
+  #release(watcher: Watcher): void {
     this.#poolOf(watcher.isUrgent).remove(watcher.queryBytes)
     watcher.query?.close()
   }
@@ -171,24 +221,29 @@ export class WatchService {
     watcher.isReady = true
     const queue = watcher.isUrgent ? this.#readyUrgent : this.#readyOrdinary
     queue.push(watcher)
-    if (this.#isAnswering) return
-    this.#isAnswering = true
-    this.#parts.server.soon(() => this.#answerReady())
+    this.#scheduleWork()
   }
 
-  /** Takes from both queues in turn, so that neither waits for the whole of the other. */
-  #answerReady(): void {
+  #scheduleWork(): void {
+    if (this.#isWorkScheduled) return
+    this.#isWorkScheduled = true
+    this.#parts.server.soon(() => this.#work())
+  }
+
+  /** Takes from all queues in turn, so that none waits for the whole of another. */
+  #work(): void {
     const { clock, server } = this.#parts
     const end = clock.now() + turnBudgetMs
-    while (this.#readyUrgent.length + this.#readyOrdinary.length > 0) {
+    while (this.#readyUrgent.length + this.#readyOrdinary.length + this.#ended.length > 0) {
       if (clock.now() >= end) {
-        server.soon(() => this.#answerReady())
+        server.soon(() => this.#work())
         return
       }
       this.#answerFirstOf(this.#readyUrgent)
       this.#answerFirstOf(this.#readyOrdinary)
+      this.#closeNextEnded()
     }
-    this.#isAnswering = false
+    this.#isWorkScheduled = false
   }
 
   #answerFirstOf(queue: Fifo<Watcher>): void {
