@@ -118,6 +118,40 @@ test('a watch from a future revision delays no other, and causes no polling', as
   expect((await future).value).toMatchObject({ entry: { value: 2 } })
 })
 
+test('a watch from a future revision leaves nothing behind when it ends', async () => {
+  const { cluster, ada, bob } = setUp()
+  const { revision } = await bob.put('key', 0)
+  const future = ada.watch('key', { fromRevision: revision + 1000 })
+  void future.next()
+  await cluster.run(100)
+  const present = ada.watch('key', { fromRevision: revision })
+  await present.next()
+  await future.return()
+  const queries = vi.spyOn(SimulatedProgram.prototype, 'query')
+  for (const n of numbers(5)) await Promise.all([present.next(), bob.put('key', n)])
+  expect(queries).not.toHaveBeenCalled()
+})
+
+test('watches get every change of a revision that needs several answers', async () => {
+  const { cluster, ada, bob } = setUp()
+  const fromRevision = (await bob.put('other', 0)).revision
+  const keys = numbers(8).map((n) => `large/${n}`)
+  const read = async (pauseMs: number) => {
+    const seen: string[] = []
+    for await (const change of ada.watch({ prefix: 'large/' }, { fromRevision })) {
+      if (change.kind === 'delete') return seen
+      seen.push(change.entry.key)
+      await ada.sleep(pauseMs)
+    }
+    return null
+  }
+  const reads = [read(1), read(50)]
+  await cluster.run(100)
+  await bob.transaction({ do: keys.map((key) => ({ put: key, value: 'x'.repeat(100_000) })) })
+  await bob.delete('large/0')
+  expect(await Promise.all(reads)).toEqual([keys, keys])
+})
+
 test('watches that share an answer do not share its bytes', async () => {
   const { cluster, bob } = setUp()
   const values = { encode: (bytes: Uint8Array) => bytes, decode: (bytes: Uint8Array) => bytes }

@@ -5,6 +5,7 @@
 import { describe, expect, test } from 'vitest'
 import { key, prefix, put, remove, run, text } from '../../../../test/harness/store-requests.ts'
 import {
+  anonymous,
   decodeStoreResult,
   defaultWatch,
   encodeStoreRequest,
@@ -105,6 +106,20 @@ describe('watches', () => {
       changes: [{ modRevision: 11_002 }, { modRevision: 22_003 }],
       next: { revision: 33_004 },
     })
+  })
+
+  test('of one key do not see the changes of a command that still runs', () => {
+    const machine = new StoreMachine({ blockUnits: 1024, leafKeys: 8, stepWork: 1 })
+    run(machine, put('a'), put('b'), put('c'))
+    const steps = machine.executeInSteps(remove(prefix('')), 1, anonymous)
+    while (machine.watches.records.pendingCount < 2) expect(steps.next().done).toBe(false)
+    const [behind, current] = [1, 4].map((fromRevision) => {
+      return machine.watches.open({ ...defaultWatch, fromRevision, keys: key('b') }, () => {})
+    })
+    expect([behind?.take()?.kind, behind?.take(), current?.take()]).toEqual(['changes', null, null])
+    for (const _ of steps);
+    const deletion = { revision: 5, changes: [{ kind: 'delete' }] }
+    expect([behind?.take(), current?.take()]).toMatchObject([deletion, deletion])
   })
 
   test('of one key find their start behind any number of its changes', () => {

@@ -126,7 +126,7 @@ class Feed {
   readonly #fetch: FetchChanges
   readonly #onUnused: () => void
   #readerCount = 0
-  /** The most advanced position from which a request has waited, or will wait. */
+  /** The position from which the watches that are up to date wait. */
   #head: HistoryPosition
   /** The request that waits at the head. */
   #headRequest: PendingRequest | null = null
@@ -172,8 +172,10 @@ class Feed {
   /** Returns a request that begins at or before `from`. The caller must join it at once. */
   requestFor(from: HistoryPosition, watchClass: WatchClass, mayCatchUp: boolean): PendingRequest {
     const waitingClass = watchClass === 'new' && this.#hasAnswer ? 'established' : watchClass
-    if (isBefore(from, this.#head)) {
-      return this.#earlierRequest(from, mayCatchUp ? 'catchUp' : 'established')
+    // A watch from a future revision can leave behind a head that the history has not reached.
+    const movesHeadBack = !mayCatchUp && this.#headRequest === null
+    if (isBefore(from, this.#head) && !movesHeadBack) {
+      return this.#earlierRequest(from, mayCatchUp ? 'catchUp' : waitingClass)
     }
     if (this.#headRequest === null) {
       this.#head = from

@@ -44,8 +44,8 @@ export async function withRetry<Result>(
 }
 
 /**
- * Resolves when `keys` may have changed after `revision`, which includes temporary errors. The first
- * wait of a call rejects with `OVERLOADED` if the server has too many watches.
+ * Resolves when `keys` may have changed after `revision`, which includes temporary errors. The
+ * first wait of a call rejects with `OVERLOADED` if the server has too many watches.
  */
 export async function waitForChange(
   connection: StoreConnection,
