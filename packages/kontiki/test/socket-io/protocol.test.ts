@@ -42,6 +42,14 @@ function askTwoPeers(timeoutMs: number) {
   return { peers, outcome }
 }
 
+test('envelopes stay escaped until all peers are known to read the other form', () => {
+  expect(new Peers().allReadUnescaped).toBe(false)
+  const { peers } = askTwoPeers(1)
+  expect(peers.allReadUnescaped).toBe(true)
+  peers.add('old', false)
+  expect(peers.allReadUnescaped).toBe(false)
+})
+
 test('a request stops waiting for a peer that has missed its heartbeats', async () => {
   const { peers, outcome } = askTwoPeers(60_000)
   for (const remaining of [2, 2, 1]) {

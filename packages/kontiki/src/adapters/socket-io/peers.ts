@@ -52,7 +52,7 @@ export class Peers {
   }
 
   get allReadUnescaped(): boolean {
-    return this.#earlierReleases.size === 0
+    return this.#isDiscovered && this.#earlierReleases.size === 0
   }
 
   /** Resolves with the number of peers as soon as they are known, or after the timeout. */
