@@ -53,7 +53,7 @@ const memoryRatioMax = 1.2
 /** A lock or a job has stalled if it takes longer than the default timeout of a call. */
 const waitMsMax = 5000
 
-/** Compiled code and tables that have grown remain. A million subscriptions may leave 5 bytes each. */
+/** Compiled code and grown tables remain. For a million subscriptions, this is 5 bytes each. */
 const remainingMiBMax = 5
 
 /** The noise comes from this many samples. */

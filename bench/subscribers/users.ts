@@ -64,7 +64,7 @@ export class Users {
     await this.#broker.waitForSubscriptions(0)
   }
 
-  /** Offers a load until `ended`, however slowly the system answers. Then waits for the messages. */
+  /** Offers a load until `ended`, however slow the system is. Then waits for the messages. */
   async offer(rates: Rates, ended: Promise<unknown>, delays: Histogram): Promise<Offered> {
     let isOver = false
     const ending = ended.finally(() => {

@@ -1,6 +1,5 @@
 /** One of the three members that serve the subscribers. It has the default settings. */
-import { openStore, type ServerStatus } from 'kontiki'
-import { memberOf, type RunningStore } from 'kontiki/internal/store-api'
+import { type MemberStore, openStore, type ServerStatus } from 'kontiki'
 import { answerParent, fromParent } from '../load/group.mjs'
 import { gauges } from './gauges.ts'
 
@@ -9,18 +8,17 @@ export interface MemberState extends Pick<ServerStatus, 'id' | 'role' | 'term'> 
   readonly watches: number
 }
 
-let member: RunningStore
+const { place } = fromParent()
+let store: MemberStore
 
 answerParent({
   ...gauges,
   async start(): Promise<void> {
-    const store = await openStore(fromParent().place)
-    member = memberOf(store) as RunningStore
+    store = await openStore(place)
     await store.ready()
   },
   state(): MemberState {
-    const { id, role, term } = member.server.status()
-    const address = fromParent().place.listen
-    return { id, role, term, address, watches: member.machine.watches.size }
+    const { id, role, term, watchesWaiting = 0 } = store.server.status()
+    return { id, role, term, address: place.listen, watches: watchesWaiting }
   },
 })
