@@ -15,7 +15,7 @@ import {
   type Background,
   keepJobsSeconds,
   type Session,
-  schema,
+  schemaWith,
   sessionSeconds,
   workerConcurrency,
 } from './shop.ts'
@@ -33,7 +33,7 @@ function load(name: string) {
 async function open(): Promise<Backend> {
   kontiki = await load('kontiki')
   const { defineDatabase }: typeof import('@kontiki/sqlite') = await load('sqlite')
-  const machines = { db: defineDatabase({ migrations: [schema] }) }
+  const machines = { db: defineDatabase({ migrations: [schemaWith('INTEGER')] }) }
   const opened = await kontiki.openStore({ ...place, machines })
   store = opened
   db = opened.machines.db
@@ -48,11 +48,11 @@ async function open(): Promise<Backend> {
     increment: (key, ttl) => store.increment(key, 1, ttl === undefined ? {} : { ttl }),
     productsById: (ids) =>
       db.all(`SELECT id, name, price FROM products WHERE id IN (${ids.map(() => '?')})`, ids),
-    run: (sql, params) => db.run(sql, params),
+    run: async (sql, params) => (await db.run(sql, params)).rows,
     transaction: (action) =>
       db.transaction((tx) =>
         action({
-          run: (sql, params) => tx.run(sql, params),
+          run: async (sql, params) => (await tx.run(sql, params)).rows,
           getForUpdate: (sql, params) => tx.get(sql, params),
         }),
       ),

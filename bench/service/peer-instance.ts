@@ -6,6 +6,7 @@ import { loadBullMq } from './bullmq.js'
 import { runInstance } from './instance.ts'
 import { clientOptions } from './postgres-servers.js'
 import { inTransaction } from './postgres-transaction.js'
+import { ReplicatedWrites, type Write, waitForReplica } from './replicated-writes.ts'
 import {
   type Backend,
   type Background,
@@ -16,13 +17,16 @@ import {
   workerConcurrency,
 } from './shop.ts'
 
-const { number, postgresPorts, valkeyPorts } = fromParent<{
+const { number, postgresPorts, valkeyPorts, waitsForReplica } = fromParent<{
+  waitsForReplica: boolean
   postgresPorts: readonly number[]
   valkeyPorts: readonly number[]
 }>()
 const { Queue, Worker } = loadBullMq()
 const connection = { host: '127.0.0.1', port: valkeyPorts[number] as number }
-const valkey = new Redis({ ...connection, enableAutoPipelining: true })
+const connect = (): Redis => new Redis({ ...connection, enableAutoPipelining: true })
+const valkey = connect()
+const replicatedWrites = new ReplicatedWrites(connect)
 const pool = new pg.Pool({
   ...clientOptions(postgresPorts[number] as number),
   max: 20,
@@ -36,6 +40,10 @@ const incrementScript = `
 
 const renewScript = `
   if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('expire', KEYS[1], 10) end`
+
+function write(command: Write): Promise<unknown> {
+  return waitsForReplica ? replicatedWrites.send(command) : command(valkey)
+}
 
 const statements = new Map<string, { name: string; text: string }>()
 
@@ -62,9 +70,9 @@ function transaction(action: (tx: ShopTransaction) => Promise<void>): Promise<vo
 
 async function holdLock(onError: Background['onError']): Promise<void> {
   const key = `held-by-${number}`
-  const take = () => valkey.set(key, process.pid, 'EX', 10, 'NX')
+  const take = () => write((to) => to.set(key, process.pid, 'EX', 10, 'NX'))
   const renew = async (): Promise<void> => {
-    if ((await valkey.eval(renewScript, 1, key, process.pid)) === 1) return
+    if ((await write((to) => to.eval(renewScript, 1, key, process.pid))) === 1) return
     onError(new Error('the lock was lost'))
     await take()
   }
@@ -74,19 +82,24 @@ async function holdLock(onError: Background['onError']): Promise<void> {
 
 async function open(): Promise<Backend> {
   const defaultJobOptions = { attempts: 5, removeOnComplete: { age: keepJobsSeconds } }
-  const queue = new Queue('receipts', { connection, defaultJobOptions })
+  const queueClient = new Redis(connection)
+  const queue = new Queue('receipts', { connection: queueClient, defaultJobOptions })
   const incrementHash = (await valkey.script('LOAD', incrementScript)) as string
   return {
-    putSession: (key, session) => valkey.set(key, JSON.stringify(session), 'EX', sessionSeconds),
+    putSession: (key, session) =>
+      write((to) => to.set(key, JSON.stringify(session), 'EX', sessionSeconds)),
     getSession: async (key) => JSON.parse((await valkey.get(key)) ?? 'null') ?? undefined,
     increment: (key, ttl) =>
-      ttl === undefined ? valkey.incr(key) : valkey.evalsha(incrementHash, 1, key, ttl),
+      write((to) => (ttl === undefined ? to.incr(key) : to.evalsha(incrementHash, 1, key, ttl))),
     // With an array, one prepared statement serves lists of every length.
     productsById: (ids) =>
       query(pool, 'SELECT id, name, price FROM products WHERE id = ANY (?)', [ids]),
     run: (sql, params) => query(pool, sql, params),
     transaction,
-    addJob: (request) => queue.add('receipt', { request }),
+    async addJob(request) {
+      await queue.add('receipt', { request })
+      if (waitsForReplica) await waitForReplica(queueClient)
+    },
     countUnfinishedJobs: () => queue.getJobCountByTypes('waiting', 'active', 'delayed', 'failed'),
     async startBackground({ runJob, runTask, onError }) {
       const handle = ({ data }: { data: { request: number } }) => runJob(data.request)

@@ -24,6 +24,8 @@ export const kindNames = eventNames
 
 const thisClone = resolve(import.meta.dirname, '../..')
 
+const otherSystems = ['baseline', 'peer', 'waiting peer']
+
 let rounds = 0
 
 export async function run(settings: Settings): Promise<Row[]> {
@@ -58,7 +60,8 @@ async function compareSystems(settings: Settings): Promise<Row[]> {
     systems.push(() => withKontiki(baseline, delayed, measure('baseline')))
   }
   if (hasRedis || hasPostgres) {
-    systems.push(() => withPeer(delayed, measure('peer')).catch(leaveOutPeer))
+    systems.push(() => withPeer(delayed, false, measure('peer')).catch(leaveOutPeer))
+    systems.push(() => withPeer(delayed, true, measure('waiting peer')).catch(leaveOutPeer))
   }
   // A system can suffer from the writes of the one before it, so the order changes.
   if (rounds++ % 2 === 1) systems.reverse()
@@ -73,14 +76,19 @@ function leaveOutPeer(error: unknown): void {
 
 /** Returns the table of the medians of all rounds. */
 export function report(figures: readonly Row[]): string {
-  const names = new Set(figures.flatMap(({ what }) => what.split(/^service on \w+: /)[1] ?? []))
+  const names = new Set(figures.flatMap(({ what }) => what.split(/^service on [\w ]+: /)[1] ?? []))
   const rows = [...names].map((name) => {
-    const [ours, ...others] = ['Kontiki', 'baseline', 'peer'].map(
+    const [ours, ...others] = ['Kontiki', ...otherSystems].map(
       (system) => figures.find(({ what }) => what === `service on ${system}: ${name}`)?.value,
     )
     const ratios = others.map((other) => (ours !== undefined && other ? ours / other : null))
     return [name, ...[ours, ...others, ...ratios].map(figure)]
   })
-  const head = ['figure', 'Kontiki', 'baseline', 'peer', 'ratio to baseline', 'ratio to peer']
+  const head = [
+    'figure',
+    'Kontiki',
+    ...otherSystems,
+    ...otherSystems.map((name) => `ratio to ${name}`),
+  ]
   return rows.length === 0 ? '' : `\n${columns(head, rows)}`
 }

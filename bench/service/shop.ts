@@ -11,8 +11,8 @@ import {
 
 export type SqlRow = Readonly<Record<string, unknown>>
 
-/** Runs a statement whose parameters are written as `?`. */
-export type RunSql = (sql: string, params: (number | string)[]) => Promise<unknown>
+/** Runs a statement whose parameters are written as `?`. Resolves with the rows that it returns. */
+export type RunSql = (sql: string, params: (number | string)[]) => Promise<readonly SqlRow[]>
 
 export interface Session {
   readonly user: number
@@ -50,18 +50,29 @@ export const workerConcurrency = 16
 export const keepJobsSeconds = 60
 export const sessionSeconds = 7 * 86_400
 
-export const schema = `
-  CREATE TABLE products (
-    id INTEGER PRIMARY KEY, name TEXT NOT NULL, price INTEGER NOT NULL,
-    sold INTEGER NOT NULL DEFAULT 0, updates INTEGER NOT NULL DEFAULT 0);
-  CREATE TABLE order_lines (
-    request INTEGER, line INTEGER, product INTEGER NOT NULL, note TEXT NOT NULL,
-    PRIMARY KEY (request, line));
-  CREATE INDEX order_lines_by_product ON order_lines (product);
-  CREATE TABLE accounts (id INTEGER PRIMARY KEY, balance INTEGER NOT NULL);
-  CREATE TABLE transfers (
-    request INTEGER PRIMARY KEY, source INTEGER, target INTEGER, amount INTEGER);
-  CREATE TABLE receipts (request INTEGER PRIMARY KEY)`
+/**
+ * Returns the schema, given the system's type for a generated id. No request writes shipments or
+ * refunds, but a table that others refer to can be slower to write.
+ */
+export function schemaWith(generatedId: string): string {
+  return `
+    CREATE TABLE products (
+      id INTEGER PRIMARY KEY, name TEXT NOT NULL, price INTEGER NOT NULL,
+      sold INTEGER NOT NULL DEFAULT 0, updates INTEGER NOT NULL DEFAULT 0);
+    CREATE TABLE order_lines (
+      id ${generatedId} PRIMARY KEY, request INTEGER NOT NULL, line INTEGER NOT NULL,
+      product INTEGER NOT NULL REFERENCES products (id), note TEXT NOT NULL,
+      UNIQUE (request, line));
+    CREATE INDEX order_lines_by_product ON order_lines (product);
+    CREATE TABLE shipments (id INTEGER PRIMARY KEY, line INTEGER REFERENCES order_lines (id));
+    CREATE INDEX shipments_by_line ON shipments (line);
+    CREATE TABLE refunds (id INTEGER PRIMARY KEY, line INTEGER REFERENCES order_lines (id));
+    CREATE TABLE accounts (id INTEGER PRIMARY KEY, balance INTEGER NOT NULL);
+    CREATE TABLE transfers (
+      request INTEGER PRIMARY KEY, source INTEGER REFERENCES accounts (id),
+      target INTEGER REFERENCES accounts (id), amount INTEGER);
+    CREATE TABLE receipts (request INTEGER PRIMARY KEY)`
+}
 
 const note = 'x'.repeat(100)
 
@@ -106,16 +117,9 @@ function doWork(backend: Backend, request: Request): Promise<unknown> {
     case 'query':
       return listProducts(backend, request.firstProduct, request.length)
     case 'insert':
-      return backend.run(
-        `INSERT INTO order_lines VALUES ${request.products.map(() => '(?, ?, ?, ?)')}`,
-        request.products.flatMap((product, line) => [request.id, line, product, note]),
-      )
+      return insertOrder(backend, request.id, request.products)
     case 'update':
-      return backend.run(
-        `UPDATE products SET updates = updates + 1,
-          sold = (SELECT count(*) FROM order_lines WHERE product = ?) WHERE id = ?`,
-        [request.product, request.product],
-      )
+      return updateProduct(backend, request.product)
     case 'transaction':
       return backend.transaction((tx) => transfer(tx, request.id, request))
     case 'job':
@@ -130,6 +134,25 @@ async function listProducts(backend: Backend, first: number, length: number): Pr
   if (rows.length !== length) throw new Error('wrong answer: products are missing')
 }
 
+async function insertOrder(backend: Backend, request: number, products: readonly number[]) {
+  const rows = await backend.run(
+    `INSERT INTO order_lines (request, line, product, note)
+      VALUES ${products.map(() => '(?, ?, ?, ?)')} RETURNING id`,
+    products.flatMap((product, line) => [request, line, product, note]),
+  )
+  const ids = new Set(rows.map(({ id }) => id))
+  if (ids.size !== products.length) throw new Error('wrong answer: ids are missing')
+}
+
+async function updateProduct(backend: Backend, product: number): Promise<void> {
+  const [row] = await backend.run(
+    `UPDATE products SET updates = updates + 1,
+      sold = (SELECT count(*) FROM order_lines WHERE product = ?) WHERE id = ? RETURNING *`,
+    [product, product],
+  )
+  if (row?.id !== product) throw new Error('wrong answer: the product is missing')
+}
+
 /** Runs five statements. The order of the accounts prevents deadlocks in PostgreSQL. */
 async function transfer(tx: ShopTransaction, request: number, details: Transfer): Promise<void> {
   const { source, target, amount } = details
@@ -138,5 +161,6 @@ async function transfer(tx: ShopTransaction, request: number, details: Transfer)
     const balance = Number(account?.balance) + (id === source ? -amount : amount)
     await tx.run('UPDATE accounts SET balance = ? WHERE id = ?', [balance, id])
   }
-  await tx.run('INSERT INTO transfers VALUES (?, ?, ?, ?)', [request, source, target, amount])
+  const insert = 'INSERT INTO transfers VALUES (?, ?, ?, ?) RETURNING request'
+  await tx.run(insert, [request, source, target, amount])
 }

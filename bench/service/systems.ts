@@ -5,7 +5,7 @@ import { type Delayed, Group } from '../load/group.mjs'
 import { MissingPeer } from '../peers/line-process.mjs'
 import { installBullMq } from './bullmq.js'
 import { withPostgres } from './postgres-servers.js'
-import { schema } from './shop.ts'
+import { schemaWith } from './shop.ts'
 import { findServer, withServers } from './valkey.js'
 
 type Action = (group: Group) => Promise<void>
@@ -29,14 +29,16 @@ export async function withKontiki(library: string, delayed: Delayed, action: Act
 }
 
 /** The first instance is on the host of both primaries, as one of Kontiki's is the leader. */
-export async function withPeer(delayed: Delayed, action: Action): Promise<void> {
+export async function withPeer(delayed: Delayed, waitsForReplica: boolean, action: Action) {
   const { version } = findServer()
   installBullMq()
   await withPostgres(delayed, (postgres) =>
     withServers(delayed, async (valkey) => {
-      console.log(`${postgres.version}, ${version} and BullMQ`)
-      await postgres.pool.query(schema)
+      const waiting = waitsForReplica ? 'with WAIT' : 'without WAIT'
+      console.log(`${postgres.version}, ${version} ${waiting}, and BullMQ`)
+      await postgres.pool.query(schemaWith('SERIAL'))
       const group = await Group.start('dist/peer-instance.js', {
+        waitsForReplica,
         postgresPorts: [postgres.localPort, postgres.remotePort, postgres.remotePort],
         valkeyPorts: [valkey.localPort, valkey.remotePort, valkey.remotePort],
       })
