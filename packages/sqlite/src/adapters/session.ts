@@ -9,7 +9,7 @@ import type {
   OpenTransaction,
   TransactionSettings,
 } from '../client/transaction.ts'
-import { SqlError } from '../engine/errors.ts'
+import { refusal, SqlError } from '../engine/errors.ts'
 import { isRead, tokensOf } from '../engine/sql-text.ts'
 import type { Params, Table } from '../engine/values.ts'
 
@@ -108,6 +108,27 @@ export class Session {
 
 export function alreadyOpenError(): SqlError {
   return new SqlError('SQLITE_ERROR', 'a transaction is already open; nest one with SAVEPOINT')
+}
+
+export function rawBeginError(): SqlError {
+  const reason = "the next statement would use a different connection; use the ORM's transaction()"
+  return refusal('a raw BEGIN', reason)
+}
+
+/** Matches the pragmas that only tune one file or connection. Each member tunes its own. */
+export const tuningPragmas: RegExp = new RegExp(
+  `^\\s*pragma\\s+(main\\.)?(${[
+    'busy_timeout|cache_size|journal_mode|journal_size_limit|mmap_size|optimize',
+    'synchronous|temp_store|wal_autocheckpoint|read_uncommitted',
+    'analysis_limit|auto_vacuum|cache_spill|(checkpoint_)?fullfsync|incremental_vacuum',
+    'locking_mode|page_size|soft_heap_limit|threads|wal_checkpoint',
+  ].join('|')})\\b`,
+  'i',
+)
+
+/** Whether a statement is a tuning pragma, apart from those that the database answers. */
+export function isIgnoredPragma(sql: string): boolean {
+  return tuningPragmas.test(sql) && !/\b(journal_mode(\s*=\s*wal)?|page_size)[\s;]*$/i.test(sql)
 }
 
 /** Returns what a statement does to the whole transaction; null for any other statement. */

@@ -1,0 +1,134 @@
+/**
+ * Runs the schema changes of TypeORM and Sequelize in one exclusive transaction. Their migrators
+ * take no lock, and use several connections, so the asynchronous context selects the statements.
+ */
+import { AsyncLocalStorage } from 'node:async_hooks'
+import type { OpenTransaction } from '../client/transaction.ts'
+import { refusal } from '../engine/errors.ts'
+import type { Params, Table } from '../engine/values.ts'
+import { migrationSettings, type Session } from './session.ts'
+
+/** A transaction of the ORM: a transaction of the database, or a savepoint of a migration. */
+export interface OrmTransaction {
+  table(sql: string, params?: Params): Promise<Table>
+  commit(): Promise<void>
+  rollback(): Promise<void>
+}
+
+export class MigrationScope {
+  readonly #context = new AsyncLocalStorage<Migration>()
+  readonly #running = new Set<Migration>()
+  readonly #session: Session
+  readonly #toOrmError: (error: unknown, sql: string) => Error
+
+  constructor(session: Session, toOrmError: (error: unknown, sql: string) => Error) {
+    this.#session = session
+    this.#toOrmError = toOrmError
+  }
+
+  /** The migration whose callback the caller is part of. */
+  get current(): Migration | undefined {
+    const migration = this.#context.getStore()
+    return migration !== undefined && this.#running.has(migration) ? migration : undefined
+  }
+
+  /**
+   * Runs `work` in a new migration, or as part of the current one. If `work` throws, its changes
+   * are rolled back, or committed as far as the ORM has not rolled them back itself.
+   */
+  async run<Result>(
+    work: () => Result | PromiseLike<Result>,
+    onFailure: 'rollback' | 'commit' = 'rollback',
+  ): Promise<Result> {
+    if (this.current !== undefined) return await work()
+    const transaction = await this.#session.begin(migrationSettings).catch((error) => {
+      throw this.#toOrmError(error, 'BEGIN')
+    })
+    const migration = new Migration(transaction)
+    this.#running.add(migration)
+    try {
+      let result: Result
+      try {
+        result = await this.#context.run(migration, work)
+      } catch (error) {
+        // The error of the migration explains more than a failed commit would.
+        await migration[onFailure]().catch(() => {})
+        throw error
+      }
+      await migration.commit().catch((error) => {
+        throw this.#toOrmError(error, 'COMMIT')
+      })
+      return result
+    } finally {
+      this.#running.delete(migration)
+      // Before Node 24, an enabled AsyncLocalStorage slows down every promise of the process.
+      if (this.#running.size === 0) this.#context.disable()
+    }
+  }
+}
+
+export class Migration implements OrmTransaction {
+  readonly #transaction: OpenTransaction
+  /** The savepoints of the ORM's open transactions, oldest first. */
+  #savepoints: string[] = []
+  #savepointCount = 0
+
+  constructor(transaction: OpenTransaction) {
+    this.#transaction = transaction
+  }
+
+  table(sql: string, params?: Params): Promise<Table> {
+    return this.#transaction.table(sql, params)
+  }
+
+  async commit(): Promise<void> {
+    if (this.#savepoints.length === 0) return await this.#transaction.commit()
+    await this.rollback()
+    throw refusal('this migration', 'it has left a transaction open, so nothing was changed')
+  }
+
+  rollback(): Promise<void> {
+    return this.#transaction.rollback()
+  }
+
+  /** Begins a transaction of the ORM, as a savepoint. */
+  async begin(): Promise<OrmTransaction> {
+    const name = `kontiki_${++this.#savepointCount}`
+    this.#savepoints.push(name)
+    await this.#transaction.exec(`SAVEPOINT ${name}`)
+    const checkOpen = (): void => {
+      if (!this.#savepoints.includes(name)) throw transactionEndedError()
+    }
+    return {
+      table: async (sql, params) => {
+        checkOpen()
+        return await this.table(sql, params)
+      },
+      commit: async () => {
+        checkOpen()
+        await this.#release(name)
+      },
+      rollback: () => this.#rollBackTo(name),
+    }
+  }
+
+  async #release(name: string): Promise<void> {
+    const isNewest = this.#savepoints.at(-1) === name
+    this.#savepoints = this.#savepoints.filter((other) => other !== name)
+    // RELEASE would also end the savepoints of concurrent transactions that have begun later.
+    if (isNewest) await this.#transaction.exec(`RELEASE ${name}`)
+  }
+
+  async #rollBackTo(name: string): Promise<void> {
+    const position = this.#savepoints.indexOf(name)
+    if (position === -1) return
+    // The rollback also undoes the transactions that have begun later, so these must not commit.
+    this.#savepoints.length = position
+    const steps = [`ROLLBACK TO ${name}`, `RELEASE ${name}`]
+    await Promise.all(steps.map((sql) => this.#transaction.exec(sql))).catch(() => this.rollback())
+  }
+}
+
+export function transactionEndedError(): Error {
+  return refusal('this call', 'its transaction has ended')
+}

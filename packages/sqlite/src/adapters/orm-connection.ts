@@ -1,0 +1,90 @@
+/** A connection of TypeORM or Sequelize, which send BEGIN, COMMIT and ROLLBACK as SQL. */
+import { parseForeignKeys } from '../client/foreign-keys.ts'
+import { SqlError } from '../engine/errors.ts'
+import type { Params, Table } from '../engine/values.ts'
+import type { MigrationScope, OrmTransaction } from './migration-scope.ts'
+import {
+  alreadyOpenError,
+  foreignKeysOff,
+  foreignKeysOn,
+  isIgnoredPragma,
+  noResult,
+  type Session,
+  transactionControl,
+} from './session.ts'
+
+/** Runs statements in its own transaction, or else in the caller's migration, or one by one. */
+export class OrmConnection {
+  readonly #session: Session
+  readonly #migrations: MigrationScope
+  readonly #afterRollback: (() => Promise<void>) | undefined
+  #transaction: Promise<OrmTransaction> | null = null
+
+  /** After a rollback, the connection refuses statements until `afterRollback` has resolved. */
+  constructor(session: Session, migrations: MigrationScope, afterRollback?: () => Promise<void>) {
+    this.#session = session
+    this.#migrations = migrations
+    this.#afterRollback = afterRollback
+  }
+
+  get inTransaction(): boolean {
+    return this.#transaction !== null
+  }
+
+  async execute(sql: string, params?: Params): Promise<Table> {
+    const control = transactionControl(sql)
+    if (control !== null) {
+      await this[control]()
+      return noResult
+    }
+    if (isIgnoredPragma(sql)) return noResult
+    const transaction = this.#transaction ? await this.#transaction : this.#migrations.current
+    // A transaction handles the pragma itself, but later statements expect the keys to be on too.
+    if (transaction && parseForeignKeys(sql) === 'on') this.#session.foreignKeys = true
+    return withoutOwnTables(sql, await (transaction ?? this.#session).table(sql, params))
+  }
+
+  async begin(): Promise<void> {
+    if (this.#transaction !== null) throw alreadyOpenError()
+    this.#transaction = (this.#migrations.current ?? this.#session).begin()
+    await this.#transaction.catch((error) => {
+      this.#transaction = null
+      throw error
+    })
+  }
+
+  /** After a failed commit, all statements fail until the rollback, even a repeated COMMIT. */
+  async commit(): Promise<void> {
+    if (this.#transaction === null)
+      throw new SqlError('SQLITE_ERROR', 'cannot commit - no transaction is active')
+    await (await this.#transaction).commit()
+    this.#transaction = null
+  }
+
+  async rollback(): Promise<void> {
+    const transaction = await this.#transaction?.catch(() => null)
+    if (!transaction) return
+    await transaction.rollback()
+    await this.#afterRollback?.()
+    this.#transaction = null
+  }
+
+  /** Turns foreign keys off in the current transaction, so that DROP TABLE does not cascade. */
+  async prepareRebuild(): Promise<void> {
+    const { rows } = await this.execute('PRAGMA foreign_keys')
+    if (!rows[0]?.[0]) return
+    await this.execute(foreignKeysOff)
+    // The keys stay off. This only makes a later statement fail if it needs a cascade.
+    await this.execute(foreignKeysOn)
+  }
+}
+
+/** Matches the name of one of Kontiki's tables, or the SQL that TypeORM builds from that name. */
+const ownTablePattern = /^(DROP TABLE ")?_kontiki_/
+
+/** Hides Kontiki's tables in a list of tables, which the ORMs use to drop all of them. */
+function withoutOwnTables(sql: string, table: Table): Table {
+  if (table.rows.length === 0 || !/\bsqlite_(master|schema)\b/i.test(sql)) return table
+  const isOwn = (value: unknown) => typeof value === 'string' && ownTablePattern.test(value)
+  return { ...table, rows: table.rows.filter((row) => !row.some(isOwn)) }
+}

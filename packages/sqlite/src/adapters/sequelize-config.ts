@@ -1,0 +1,162 @@
+/** Connects Sequelize 6 to a database, through the options of its constructor. */
+import type { Database } from '../client/database.ts'
+import { SqlError } from '../engine/errors.ts'
+import { type AdapterSettings, adapterSettings } from './binding.ts'
+import { MigrationScope } from './migration-scope.ts'
+import { sqlite3 } from './native-drivers.ts'
+import { type SequelizeConnection, SequelizeConnections } from './sequelize-connection.ts'
+import { checkDatabase, Session } from './session.ts'
+
+interface SequelizeClass {
+  readonly version?: unknown
+  readonly DatabaseError: new (parent: Error) => Error
+  readonly ForeignKeyConstraintError: new (options: { parent: Error }) => Error
+  /** The namespace of `useCLS`, from which calls take their transaction. */
+  readonly _cls?: { get(name: 'transaction'): Transaction | null | undefined }
+  addHook(type: 'afterInit', name: string, hook: (sequelize: Sequelize) => void): void
+  removeHook(type: 'afterInit', name: string): void
+}
+
+interface Sequelize {
+  readonly options: { readonly dialectModule?: unknown; readonly foreignKeys?: boolean }
+  readonly connectionManager: object
+  readonly queryInterface: object
+  addHook(type: 'afterDefine', hook: (model: object) => void): void
+}
+
+interface Transaction {
+  readonly connection: SequelizeConnection
+}
+
+/**
+ * Returns the options that connect Sequelize 6 to a database. The second argument is the class
+ * `Sequelize`. Add your own options to the result.
+ *
+ * @example
+ * ```ts
+ * const config = sequelizeConfig(db, Sequelize)
+ * const sequelize = new Sequelize({ ...config, logging: false })
+ * await config.migrate(() => umzug.up())
+ * ```
+ */
+export function sequelizeConfig(
+  db: Database,
+  Sequelize: abstract new (...all: never[]) => { getQueryInterface(): unknown },
+  settings: AdapterSettings = {},
+): {
+  /** Makes Sequelize write SQL for SQLite. */
+  readonly dialect: 'sqlite'
+  /** Takes the place of the package sqlite3. */
+  readonly dialectModule: object
+  /** A placeholder. No file with this name is opened. */
+  readonly storage: string
+  /**
+   * Runs all of Sequelize's statements in the callback as one exclusive transaction, for which
+   * other instances wait. If the callback throws, nothing is changed.
+   */
+  readonly migrate: <Result>(callback: () => Result | PromiseLike<Result>) => Promise<Result>
+} {
+  checkDatabase('sequelizeConfig', db)
+  const { nativeValues = false, ...ofTransactions } = adapterSettings('sequelizeConfig', settings)
+  const checked = checkedClass(Sequelize)
+  const adapter = new SequelizeAdapter(checked, new Session(db, ofTransactions), nativeValues)
+  // A hook in the options would be replaced by the program's own `hooks`.
+  checked.removeHook('afterInit', 'kontiki')
+  checked.addHook('afterInit', 'kontiki', connectInstance)
+  return {
+    dialect: 'sqlite',
+    dialectModule: {
+      Database: UnusableDatabase,
+      connectKontiki: (sequelize: Sequelize) => adapter.connect(sequelize),
+    },
+    storage: 'kontiki',
+    migrate: (callback) => adapter.migrations.run(callback),
+  }
+}
+
+function checkedClass(given: unknown): SequelizeClass {
+  const { version, addHook } = Object(given)
+  if (/^6\./.test(version) && typeof addHook === 'function') return given as SequelizeClass
+  const found = typeof version === 'string' ? `; this is version ${version}` : ''
+  throw new SqlError('BAD_INPUT', `sequelizeConfig needs the class Sequelize of version 6${found}`)
+}
+
+function connectInstance(sequelize: Sequelize): void {
+  Object(sequelize.options.dialectModule).connectKontiki?.(sequelize)
+}
+
+/** Sequelize opens a connection itself only if the hook has not run. */
+class UnusableDatabase {
+  constructor() {
+    const problem = 'sequelizeConfig has received the class of a different copy of Sequelize'
+    throw new SqlError('BAD_INPUT', problem)
+  }
+}
+
+/** The calls of the query interface that copy a table, and drop the old one. */
+const rebuilds = [
+  'addConstraint',
+  'changeColumn',
+  'removeColumn',
+  'removeConstraint',
+  'renameColumn',
+]
+
+class SequelizeAdapter {
+  readonly migrations: MigrationScope
+  readonly #class: SequelizeClass
+  readonly #session: Session
+  readonly #nativeValues: boolean
+
+  constructor(Sequelize: SequelizeClass, session: Session, nativeValues: boolean) {
+    this.#class = Sequelize
+    this.#session = session
+    this.#nativeValues = nativeValues
+    this.migrations = new MigrationScope(session, (error, sql) => this.#toOrmError(error, sql))
+  }
+
+  connect(sequelize: Sequelize): void {
+    this.#session.foreignKeys = sequelize.options.foreignKeys !== false
+    const connections = new SequelizeConnections(this.#session, this.migrations, this.#nativeValues)
+    Object.assign(sequelize.connectionManager, {
+      getConnection: async (options?: { readonly uuid?: string }) =>
+        options?.uuid === undefined ? connections.forCall() : connections.forTransaction(),
+      releaseConnection: () => {},
+      destroyConnection: (connection: SequelizeConnection) => connection.rollback(),
+    })
+    const prepareRebuild = (transaction: Transaction | null | undefined) =>
+      (transaction?.connection ?? connections.forCall()).prepareRebuild().catch((error) => {
+        throw this.#toOrmError(error, 'PRAGMA foreign_keys = OFF')
+      })
+    for (const name of rebuilds) this.#makeAtomic(sequelize.queryInterface, name, prepareRebuild)
+    this.#makeAtomic(sequelize.queryInterface, 'dropAllTables')
+    for (const name of ['sync', 'drop', 'truncate']) this.#makeAtomic(sequelize, name)
+    sequelize.addHook('afterDefine', (model) => this.#makeAtomic(model, 'sync'))
+  }
+
+  /** Makes a method run as a migration, unless its call has a transaction of Sequelize. */
+  #makeAtomic(
+    owner: object,
+    name: string,
+    prepare?: (transaction: Transaction | null | undefined) => Promise<void>,
+  ): void {
+    const original = Reflect.get(owner, name)
+    const adapter = this
+    async function atomic(this: object, ...all: unknown[]): Promise<unknown> {
+      const { transaction = adapter.#class._cls?.get('transaction') } = Object(all.at(-1))
+      const run = async () => {
+        await prepare?.(transaction)
+        return await original.apply(this, all)
+      }
+      return await (transaction ? run() : adapter.migrations.run(run))
+    }
+    Object.defineProperty(owner, name, { value: atomic, writable: true, configurable: true })
+  }
+
+  #toOrmError(cause: unknown, sql: string): Error {
+    const parent = Object.assign(sqlite3.errorOf(cause), { sql })
+    if (Object(cause).code !== 'SQLITE_CONSTRAINT_FOREIGNKEY')
+      return new this.#class.DatabaseError(parent)
+    return new this.#class.ForeignKeyConstraintError({ parent })
+  }
+}
