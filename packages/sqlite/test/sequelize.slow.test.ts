@@ -129,7 +129,8 @@ test('nests transactions, and keeps them apart from other callers', async () => 
 })
 
 test('a conflict rejects the commit, even if Sequelize repeats it', async () => {
-  const warn = vi.spyOn(console, 'warn').mockImplementation(() => {})
+  // Sequelize prints a warning for each failed commit.
+  const warn = vi.spyOn(globalThis.console, 'warn').mockImplementation(() => {})
   onTestFinished(() => warn.mockRestore())
   const copy = new Copy({ migrations: [shop] })
   const { sequelize } = open(copy.db)

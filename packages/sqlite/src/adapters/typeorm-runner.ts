@@ -128,11 +128,12 @@ async function runQuery(
   const { typeorm, dataSource, native } = context
   const { logger, options } = dataSource
   const { broadcaster } = runner
+  const { clock } = context.session
   if (!dataSource.isInitialized) throw new typeorm.CannotExecuteNotConnectedError('default')
   logger.logQuery(sql, params, runner)
   await broadcaster.broadcast('BeforeQuery', sql, params)
   if (runner.isReleased) throw new typeorm.QueryRunnerAlreadyReleasedError()
-  const start = performance.now()
+  const start = clock.now()
   let result: QueryResult
   try {
     const table = await connection.execute(...native.bind(sql, params, context.nativeValues))
@@ -144,7 +145,7 @@ async function runQuery(
     await broadcaster.broadcast('AfterQuery', sql, params, false, undefined, undefined, error)
     throw new typeorm.QueryFailedError(sql, params, error)
   }
-  const ms = Math.round(performance.now() - start)
+  const ms = Math.round(clock.now() - start)
   if (ms > (options.maxQueryExecutionTime || Infinity)) logger.logQuerySlow(ms, sql, params, runner)
   await broadcaster.broadcast('AfterQuery', sql, params, true, ms, result.raw, undefined)
   return result
