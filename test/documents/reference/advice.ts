@@ -203,7 +203,8 @@ export const processWarnings: Advice = {
     may have missed a broadcast. See [the causes](adapters.md#socketio).`,
   KONTIKI_RATE_LIMIT: `A rate limiter could not refund a skipped request, because the store was
     unavailable. The request may count until its window ends.`,
-  KONTIKI_WATCH_REFUSED: 'A server has too many watches. Close some, or raise `watchesMax`.',
+  KONTIKI_WATCH_REFUSED: `A server has [too many watches](channels.md#many-subscribers). End some,
+    or raise its \`service.watchesMax\`.`,
   KONTIKI_STATE_CHANGED: `\`state()\` has a new field, but \`version\` is unchanged, or a
     command has used the field too early. See
     [new fields](../guide/changing-a-machine.md#new-fields).`,
@@ -275,6 +276,8 @@ export const serverWarnings: Advice = {
     inactive. Deploy a corrected program, or roll back.`,
   'MEMBER_LOST MEMBER_BACK': `Another member has been unreachable for two seconds, or is reachable
     again. A member that has closed gets a minute. Check its process and the network.`,
+  WATCH_REFUSED: `This server refuses new watches and subscriptions, because it has
+    [too many](channels.md#many-subscribers). End some, or raise \`service.watchesMax\`.`,
   MACHINE_STALLED: `The state machine
     [does not apply committed entries](../operations/troubleshooting.md#a-leader-that-cannot-serve).
     Check its disk and its commands.`,

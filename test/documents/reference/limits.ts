@@ -4,6 +4,9 @@
  */
 export const limits: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   'grpc/src/http-connection.ts': { pipelinedRequestsMax: 'HTTP requests on a connection | {} |' },
+  'kontiki/src/adapters/socket-io/socket-replies.ts': {
+    waitingSocketsMax: 'unsent replies to `fetchSockets` | {} sockets',
+  },
   'kontiki/src/base/server-address.ts': {
     serversMax: 'servers in a list | {}.',
     nameBytesMax: "a server's name | 1 to {} bytes",
@@ -142,13 +145,11 @@ export const limits: Readonly<Record<string, Readonly<Record<string, string>>>> 
     pieceBytes: 'pieces of {} |',
   },
   'sqlite/src/engine/procedures.ts': { statementsMax: 'the statements of a procedure | {} |' },
+  'sqlite/src/engine/values.ts': { largeResultBytesMax: 'about {} for a query on a member' },
   'sqlite/src/member/database-file.ts': { queryTimeoutMsMax: 'its `timeoutMs`, at most {} |' },
   'sqlite/src/member/helper-pool.ts': { queriesMax: 'slow queries that run at once | {} on' },
   'sqlite/src/member/query-memory.ts': {
     defaultQueryMemoryBytesMax: '`queryMemoryBytesMax`, by default {} |',
-  },
-  'sqlite/src/member/repairable-reads.ts': {
-    localResultBytesMax: 'about {} for a query on a member',
   },
   'sqlite/src/member/trials.ts': {
     slowWriteMemoryMs: 'For {}, other slow trials',
