@@ -4,21 +4,9 @@ import { isDate } from 'node:util/types'
 import type { OperationSettings } from 'kontiki'
 import type { Database } from '../client/database.ts'
 import { counters, withGetters } from '../client/recorded-statement.ts'
-import type { OpenTransaction } from '../client/transaction.ts'
-import { refusal } from '../engine/errors.ts'
-import type { Params, Table } from '../engine/values.ts'
 import { type AdapterSettings, adapterSettings, bind, rowObjects } from './binding.ts'
-import { HookConnection } from './knex-hook.ts'
-import {
-  checkDatabase,
-  foreignKeysOff,
-  foreignKeysOn,
-  migrationSettings,
-  migratorTimeout,
-  noResult,
-  Session,
-  transactionControl,
-} from './session.ts'
+import { Connection, rolledBackError } from './knex-connection.ts'
+import { checkDatabase, migratorTimeout, Session } from './session.ts'
 
 /** The part of Knex's configuration that connects it to a database. */
 export interface KnexConfig {
@@ -170,104 +158,4 @@ function withCommitErrors(transaction: KnexTransaction): KnexTransaction {
     return committed
   }
   return transaction
-}
-
-function rolledBackError(): Error {
-  return refusal('this call', 'its transaction was rolled back')
-}
-
-/** Matches the statement by which Knex's migrator takes its lock, first in its transaction. */
-const takesMigrationLock = /^update `.*_lock` set `is_locked` = \? where `is_locked` = \?$/
-
-/** Matches the temporary table into which Knex copies a table to change a column. */
-const rebuildsTable = /^(CREATE TABLE|INSERT INTO) [`"]?_knex_temp_alter\d+/
-
-/**
- * Idempotent replacements for the statements that the migrator runs before it has its lock.
- * Instances that start together would fail, or insert several lock rows, which blocks migrations.
- */
-const idempotentRewrites: readonly (readonly [RegExp, string])[] = [
-  [
-    /^create table (.* `batch` integer, `migration_time` datetime\))$/,
-    'create table if not exists $1',
-  ],
-  [
-    /^create table (`.*_lock` \(`index` .* `is_locked` integer\))$/,
-    'create table if not exists $1',
-  ],
-  [
-    /^insert into (`.*_lock`) \(`is_locked`\) values \(\?\)$/,
-    'insert into $1 (`is_locked`) select ? where not exists (select 1 from $1)',
-  ],
-]
-
-class Connection extends HookConnection {
-  /** Knex sets this property while one of its transactions has the connection. */
-  declare readonly __knexTxId?: string
-  /** `announced`: BEGIN is delayed until the first statement shows whether this is a migration. */
-  #state: 'idle' | 'announced' | Promise<OpenTransaction> = 'idle'
-  /** Set by a raw COMMIT or ROLLBACK, which Knex does not notice. True means committed. */
-  #rawEndCommitted: Promise<boolean> | null = null
-  #isMigration = false
-
-  /** Runs a statement. `limits` apply only outside of a transaction. */
-  async execute(
-    given: string,
-    params: Params,
-    method?: string,
-    limits?: OperationSettings,
-  ): Promise<Table> {
-    // Only Knex's own transactions may BEGIN: a raw query's connection returns to the pool.
-    const isKnexs = this.__knexTxId !== undefined || this.#state !== 'idle'
-    const control = isKnexs ? transactionControl(given) : null
-    if (control !== null) return this.control(control, method === 'raw')
-    const sql = idempotentRewrites.reduce((text, [old, safe]) => text.replace(old, safe), given)
-    // After a raw COMMIT, allow the foreign key pragmas that programs and Knex still send.
-    if (this.#rawEndCommitted !== null && !/^\s*pragma\s+foreign_key/i.test(sql)) {
-      // The migrator must still record a migration that has committed, and release its lock.
-      const mayContinue = this.#isMigration && (await this.#rawEndCommitted)
-      if (!mayContinue) throw refusal('this call', 'its transaction has ended')
-    }
-    if (this.#state === 'idle') return (await this.ready()).table(sql, params, limits)
-    if (this.#state === 'announced') {
-      this.#isMigration ||= takesMigrationLock.test(sql)
-      const settings = this.#isMigration ? migrationSettings : {}
-      this.#state = this.ready().then((session) => session.begin(settings))
-    }
-    const transaction = await this.#state
-    // In a transaction, Knex leaves foreign keys on, and dropping the old table would cascade.
-    if (rebuildsTable.test(sql) && (await transaction.table('PRAGMA foreign_keys')).rows[0]?.[0]) {
-      // Turn foreign keys off. The ON only makes a later statement fail if it needs a cascade.
-      for (const pragma of [foreignKeysOff, foreignKeysOn]) await transaction.exec(pragma)
-    }
-    return transaction.table(sql, params)
-  }
-
-  async control(control: 'begin' | 'commit' | 'rollback', isRaw = false): Promise<Table> {
-    if (!isRaw) this.#isMigration = false
-    if (control === 'begin') {
-      if (this.#state !== 'idle')
-        throw refusal('BEGIN in a transaction', 'nest one with transaction()')
-      this.#state = 'announced'
-      this.#rawEndCommitted = null
-      return noResult
-    }
-    const earlier = this.#rawEndCommitted
-    const hasCommitted = earlier ?? this.#end(control)
-    this.#rawEndCommitted = isRaw ? hasCommitted : null
-    if (control === 'commit' && !(await hasCommitted)) throw rolledBackError()
-    if (earlier === null) await hasCommitted
-    return noResult
-  }
-
-  async #end(how: 'commit' | 'rollback'): Promise<boolean> {
-    const state = this.#state
-    this.#state = 'idle'
-    if (typeof state !== 'string') {
-      // A rollback ignores a failed BEGIN, which the first statement has already reported.
-      const transaction = await (how === 'commit' ? state : state.catch(() => null))
-      await transaction?.[how]()
-    }
-    return how === 'commit'
-  }
 }
