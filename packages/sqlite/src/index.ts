@@ -5,7 +5,7 @@
  */
 export type { AdapterSettings } from './adapters/binding.ts'
 export { drizzleCallbacks } from './adapters/drizzle-callbacks.ts'
-export { type KnexConfig, knexConfig } from './adapters/knex-client.ts'
+export { type KnexConfig, type KnexSettings, knexConfig } from './adapters/knex-client.ts'
 export { type KyselyDialect, kyselyDialect } from './adapters/kysely-dialect.ts'
 export { type PrismaAdapter, prismaAdapter } from './adapters/prisma-adapter.ts'
 export type { PrismaAdapterSettings } from './adapters/prisma-values.ts'

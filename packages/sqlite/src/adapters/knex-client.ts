@@ -2,10 +2,11 @@
 
 import { isDate } from 'node:util/types'
 import type { OperationSettings } from 'kontiki'
+import { checkSwitch } from 'kontiki/internal/base/options.js'
 import type { Database } from '../client/database.ts'
 import { counters, withGetters } from '../client/recorded-statement.ts'
 import { type AdapterSettings, adapterSettings, bind, rowObjects } from './binding.ts'
-import { Connection, rolledBackError } from './knex-connection.ts'
+import { Connection, lockMark, rolledBackError } from './knex-connection.ts'
 import { checkDatabase, migratorTimeout, Session } from './session.ts'
 
 /** The part of Knex's configuration that connects it to a database. */
@@ -20,6 +21,16 @@ export interface KnexConfig {
   readonly pool: { readonly min: number; readonly max: number }
 }
 
+/** The last argument of `knexConfig`. */
+export interface KnexSettings extends AdapterSettings {
+  /**
+   * Makes a transaction take the write lock only at its first write, savepoint, `forUpdate` or
+   * `forShare`. As under PostgreSQL's READ COMMITTED, another write can change the results of
+   * earlier queries before the commit. Default: false, so transactions are serializable.
+   */
+  readonly readCommitted?: boolean | undefined
+}
+
 interface KnexQuery {
   readonly sql: string
   readonly bindings?: readonly unknown[]
@@ -29,9 +40,18 @@ interface KnexQuery {
 }
 
 interface KnexTransaction {
+  readonly isolationLevel?: string
   readonly transactor: { readonly executionPromise: Promise<unknown> }
+  /** Starts an outermost transaction. */
+  begin(connection: Connection): Promise<unknown>
   /** Sends a statement. `status` is 1 for COMMIT and RELEASE, and 2 for a rollback. */
   query(connection: Connection, sql: string, status?: 1 | 2, value?: unknown): Promise<unknown>
+}
+
+interface KnexCompiler {
+  readonly single: { readonly lock?: string }
+  /** Returns the locking clause of a query. */
+  lock(): string | undefined
 }
 
 interface KnexClient {
@@ -39,6 +59,7 @@ interface KnexClient {
   acquireConnection(): Promise<Connection>
   releaseConnection(connection: Connection): Promise<void>
   transaction(...all: unknown[]): KnexTransaction
+  queryCompiler(...all: unknown[]): KnexCompiler
   processResponse(query: KnexQuery, runner: unknown): unknown
 }
 
@@ -53,14 +74,32 @@ interface KnexClient {
 export function knexConfig(
   db: Database,
   knex: (config: { client: string; useNullAsDefault: true }) => { client: object },
-  settings: AdapterSettings = {},
+  settings: KnexSettings = {},
 ): KnexConfig {
   checkDatabase('knexConfig', db)
   // Without a connection, Knex loads no driver and opens no pool.
   const { client } = knex({ client: 'sqlite3', useNullAsDefault: true })
-  const { nativeValues = false, ...ofTransactions } = adapterSettings('knexConfig', settings)
+  const known = adapterSettings('knexConfig', settings, 'readCommitted')
+  checkSwitch('readCommitted', known.readCommitted ?? false)
+  return {
+    client: extendClient(client.constructor as new () => KnexClient, db, known) as never,
+    connection: { filename: 'kontiki' },
+    useNullAsDefault: true,
+    // Connections are only placeholders. The pool limits the queries that are in progress.
+    pool: { min: 0, max: 256 },
+  }
+}
+
+/** Returns a subclass of Knex's client for sqlite3, which sends its statements to `db`. */
+function extendClient(
+  Sqlite3Client: new () => KnexClient,
+  db: Database,
+  settings: KnexSettings,
+): new () => KnexClient {
+  const { nativeValues = false, readCommitted = false, ...ofTransactions } = settings
+  const queryLimits = { timeoutMs: settings.timeoutMs, signal: settings.signal }
   const session = new Session(db, ofTransactions)
-  class KontikiClient extends (client.constructor as new () => KnexClient) {
+  class KontikiClient extends Sqlite3Client {
     /** Marks the original client: Knex's copies of a client lack private fields. */
     readonly #isOriginal = true
 
@@ -86,7 +125,14 @@ export function knexConfig(
     }
 
     override transaction(...all: unknown[]): KnexTransaction {
-      return withCommitErrors(super.transaction(...all))
+      const transaction = withCommitErrors(super.transaction(...all))
+      return readCommitted ? withReadCommitted(transaction, queryLimits) : transaction
+    }
+
+    override queryCompiler(...all: unknown[]): KnexCompiler {
+      const compiler = super.queryCompiler(...all)
+      if (readCommitted && compiler.single.lock) compiler.lock = () => lockMark
+      return compiler
     }
 
     override processResponse(query: KnexQuery, runner: unknown): unknown {
@@ -104,13 +150,7 @@ export function knexConfig(
       return runQuery(connection, query, nativeValues, isOfMigrator ? migratorTimeout : undefined)
     }
   }
-  return {
-    client: KontikiClient as never,
-    connection: { filename: 'kontiki' },
-    useNullAsDefault: true,
-    // Connections are only placeholders. The pool limits the queries that are in progress.
-    pool: { min: 0, max: 256 },
-  }
+  return KontikiClient
 }
 
 async function runQuery(
@@ -156,6 +196,20 @@ function withCommitErrors(transaction: KnexTransaction): KnexTransaction {
     // Avoid an unhandled rejection: a program may await only the whole transaction.
     committed.catch(() => {})
     return committed
+  }
+  return transaction
+}
+
+/** Makes a transaction READ COMMITTED, unless the program has asked for a higher level. */
+function withReadCommitted(
+  transaction: KnexTransaction,
+  limits: OperationSettings,
+): KnexTransaction {
+  // Knex's own method would warn that SQLite ignores `isolationLevel`.
+  transaction.begin = (connection) => {
+    const { isolationLevel = 'read committed' } = transaction
+    if (/^read (un)?committed$/.test(isolationLevel)) connection.allowEarlyQueries(limits)
+    return transaction.query(connection, 'BEGIN;')
   }
   return transaction
 }

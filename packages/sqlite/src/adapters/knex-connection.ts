@@ -1,7 +1,10 @@
 /** A connection of Knex's pool: runs statements, and keeps the state of its transaction. */
 import type { OperationSettings } from 'kontiki'
-import type { OpenTransaction } from '../client/transaction.ts'
+import { parseForeignKeys } from '../client/foreign-keys.ts'
+import type { OpenTransaction, TransactionSettings } from '../client/transaction.ts'
 import { refusal } from '../engine/errors.ts'
+import { isRead } from '../engine/sql-text.ts'
+import { parseSavepoint } from '../engine/transaction-commands.ts'
 import type { Params, Table } from '../engine/values.ts'
 import { HookConnection } from './knex-hook.ts'
 import {
@@ -14,6 +17,16 @@ import {
 
 export function rolledBackError(): Error {
   return refusal('this call', 'its transaction was rolled back')
+}
+
+/** Stands for FOR UPDATE and its relatives, which SQLite lacks. */
+export const lockMark = '/* for update */'
+
+/** Whether a statement of a READ COMMITTED transaction can run before the write lock is taken. */
+function needsNoLock(sql: string): boolean {
+  if (sql.includes(lockMark)) return false
+  if (/^\s*select\b/i.test(sql)) return true
+  return parseSavepoint(sql) === null && parseForeignKeys(sql) === null && isRead(sql)
 }
 
 /** Matches the statement by which Knex's migrator takes its lock, first in its transaction. */
@@ -49,6 +62,15 @@ export class Connection extends HookConnection {
   /** Set by a raw COMMIT or ROLLBACK, which Knex does not notice. True means committed. */
   #rawEndCommitted: Promise<boolean> | null = null
   #isMigration = false
+  /** The limits of queries that precede the write lock. Null in a serializable transaction. */
+  #earlyLimits: OperationSettings | null = null
+  /** The transaction begins after these queries, so that they cannot see its later writes. */
+  readonly #earlyQueries = new Set<Promise<Table>>()
+
+  /** Makes the next transaction READ COMMITTED. `limits` apply to its queries before the lock. */
+  allowEarlyQueries(limits: OperationSettings): void {
+    this.#earlyLimits = limits
+  }
 
   /** Runs a statement. `limits` apply only outside of a transaction. */
   async execute(
@@ -70,9 +92,10 @@ export class Connection extends HookConnection {
     }
     if (this.#state === 'idle') return (await this.ready()).table(sql, params, limits)
     if (this.#state === 'announced') {
+      if (this.#earlyLimits !== null && needsNoLock(sql))
+        return this.#queryEarly(sql, params, this.#earlyLimits)
       this.#isMigration ||= takesMigrationLock.test(sql)
-      const settings = this.#isMigration ? migrationSettings : {}
-      this.#state = this.ready().then((session) => session.begin(settings))
+      this.#state = this.#begin(this.#isMigration ? migrationSettings : {})
     }
     const transaction = await this.#state
     // In a transaction, Knex leaves foreign keys on, and dropping the old table would cascade.
@@ -100,9 +123,25 @@ export class Connection extends HookConnection {
     return noResult
   }
 
+  async #queryEarly(sql: string, params: Params, limits: OperationSettings): Promise<Table> {
+    const query = this.ready().then((session) => session.table(sql, params, limits))
+    this.#earlyQueries.add(query)
+    try {
+      return await query
+    } finally {
+      this.#earlyQueries.delete(query)
+    }
+  }
+
+  async #begin(settings: TransactionSettings): Promise<OpenTransaction> {
+    const [session] = await Promise.all([this.ready(), Promise.allSettled(this.#earlyQueries)])
+    return session.begin(settings)
+  }
+
   async #end(how: 'commit' | 'rollback'): Promise<boolean> {
     const state = this.#state
     this.#state = 'idle'
+    this.#earlyLimits = null
     if (typeof state !== 'string') {
       // A rollback ignores a failed BEGIN, which the first statement has already reported.
       const transaction = await (how === 'commit' ? state : state.catch(() => null))
