@@ -5,8 +5,10 @@ import type { OperationSettings } from 'kontiki'
 import { checkSwitch } from 'kontiki/internal/base/options.js'
 import type { Database } from '../client/database.ts'
 import { counters, withGetters } from '../client/recorded-statement.ts'
+import type { Table } from '../engine/values.ts'
 import { type AdapterSettings, adapterSettings, bind, rowObjects } from './binding.ts'
 import { Connection, lockMark, rolledBackError } from './knex-connection.ts'
+import { withCodeInMessage, withSingleQuotedPattern } from './knex-sqlite3.ts'
 import { checkDatabase, migratorTimeout, Session } from './session.ts'
 
 /** The part of Knex's configuration that connects it to a database. */
@@ -150,7 +152,8 @@ function extendClient(
       return runQuery(connection, query, nativeValues, isOfMigrator ? migratorTimeout : undefined)
     }
   }
-  return KontikiClient
+  // Programs such as Directus recognize their dialect by the name of this class.
+  return Object.defineProperty(KontikiClient, 'name', { value: Sqlite3Client.name })
 }
 
 async function runQuery(
@@ -163,7 +166,14 @@ async function runQuery(
   const params = query.bindings?.map((one) => (isDate(one) ? +one : (one ?? null)))
   // Add no casts to the migrator's lock statements, which `execute` recognizes by their text.
   const asReal = nativeValues && !/_lock` (set |\()`is_locked`/.test(query.sql)
-  const table = await connection.execute(...bind(query.sql, params, asReal), query.method, settings)
+  const sql = withSingleQuotedPattern(query.sql)
+  let table: Table
+  try {
+    table = await connection.execute(...bind(sql, params, asReal), query.method, settings)
+  } catch (error) {
+    // The messages of better-sqlite3 have no code.
+    throw nativeValues ? error : withCodeInMessage(error)
+  }
   const hasCounts = nativeValues && query.method === 'raw' && table.columns.length === 0
   return Object.assign(query, {
     response: hasCounts
