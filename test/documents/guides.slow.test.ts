@@ -11,8 +11,11 @@ import { blocksOf, linkedProject } from './pages.ts'
 /** These guides are about the command line, and have no program. */
 const withoutProgram = ['etcd', 'serve'].map((name) => `docs/guide/${name}.md`)
 
+/** The programs of this guide need a file to import, so they have their own test. */
+const testedSeparately = 'docs/guide/existing-application.md'
+
 const guides = filesBelow('docs/guide').filter((path) => {
-  return path.endsWith('.md') && !withoutProgram.includes(path)
+  return path.endsWith('.md') && !withoutProgram.includes(path) && path !== testedSeparately
 })
 
 beforeAll(provideDriver, 900_000)
