@@ -96,6 +96,32 @@ test('diverged files are replaced after a crash that follows the fetch of the st
   expect(ledgers.replaced).toEqual(['c'])
 })
 
+test.each([
+  { release: 'this release', repairs: 1 },
+  { release: '0.6.0', repairs: 2 },
+])(
+  'files that diverge again after a repair by $release are replaced $repairs times',
+  async (one) => {
+    const ledgers = await Ledgers.start()
+    const { cluster } = ledgers
+    ledgers.filesOf('c').lines.shift()
+    await ledgers.add(3)
+    await ledgers.reach(6)
+    await cluster.close('c')
+    // Release 0.6.0 records only the time.
+    const time = new TextEncoder().encode(`${Date.UTC(2100, 0)}\n`)
+    if (one.release === '0.6.0') cluster.diskOf('c').files.set('diverged', new SectorFile(time))
+    await ledgers.open('c')
+    const errors: unknown[] = []
+    cluster.running.get('c')?.on('error', ({ name }) => errors.push(name))
+    await ledgers.reach(6)
+    ledgers.filesOf('c').lines.shift()
+    await ledgers.add(10)
+    expect(ledgers.replaced).toHaveLength(one.repairs)
+    expect(errors).toEqual(one.repairs === 1 ? ['DivergenceError'] : [])
+  },
+)
+
 /** Servers a and b have intact logs, and no files. */
 async function withOnlyFilesOnC(damageC: (files: Map<string, SectorFile>) => void) {
   const ledgers = await Ledgers.start()
