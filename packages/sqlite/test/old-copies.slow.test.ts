@@ -68,7 +68,7 @@ test('a write during a repair has its trial on the new file', async () => {
   await db.run(join)
   await follower.apply(leader.log.slice(1))
   follower.file.requests.isHeld()
-  const reads = new RepairableReads(follower.file)
+  const reads = new RepairableReads(follower.file, async () => {})
   const copy = { ...route.copy, reaching: reads.reaching } as OwnCopy
   route.copy = copy
   await follower.file.close()

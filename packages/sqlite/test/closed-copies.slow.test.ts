@@ -1,0 +1,67 @@
+/** A member closes its file for a repair, or after a fatal error. Neither is a shutdown. */
+import { rmSync } from 'node:fs'
+import { join } from 'node:path'
+import { beforeAll, expect, onTestFinished, test, vi } from 'vitest'
+import { provideDriver } from '../../../scripts/sqlite/driver.ts'
+import { waitFor } from '../../../test/harness/waiting.ts'
+import { openDatabase } from '../src/index.ts'
+import { DatabaseFile } from '../src/member/database-file.ts'
+import { newFolder } from './copy.ts'
+import { Members } from './members.ts'
+
+beforeAll(provideDriver, 900_000)
+
+const migrations = ['CREATE TABLE t (x)']
+
+/** Returns a database whose call of `ready` waits for the member's own copy. */
+async function waitingForOwnCopy() {
+  const dataDir = newFolder()
+  const db = await openDatabase({ dataDir, migrations, timeoutMs: 60_000 })
+  onTestFinished(() => db.close())
+  db.server.on('error', () => {})
+  await db.ready()
+  const { reaching } = DatabaseFile.prototype
+  const spy = vi.spyOn(DatabaseFile.prototype, 'reaching')
+  onTestFinished(() => spy.mockRestore())
+  spy.mockImplementation(function (this: DatabaseFile) {
+    return reaching.call(this, Number.MAX_SAFE_INTEGER)
+  })
+  const error = db.ready().catch((failure) => failure)
+  await waitFor('the wait for the copy', () => spy.mock.calls.length > 0)
+  return { db, dataDir, error }
+}
+
+test('a wait for the copy rejects with the fatal error of its member', async () => {
+  const { db, dataDir, error } = await waitingForOwnCopy()
+  rmSync(join(dataDir, 'machines/main/1.sqlite'))
+  const failure = { code: 'SERVER_FAILED', message: expect.stringContaining('was deleted') }
+  expect(await error).toMatchObject(failure)
+  await expect(db.all('SELECT * FROM t', [], { consistency: 'stale' })).rejects.toMatchObject(
+    failure,
+  )
+})
+
+test('a wait for the copy rejects with CLOSED when the program closes the member', async () => {
+  const { db, error } = await waitingForOwnCopy()
+  await db.close()
+  expect(await error).toMatchObject({ code: 'CLOSED' })
+})
+
+test('a member writes while a repair has closed its file', async () => {
+  const members = new Members()
+  onTestFinished(() => members.close())
+  const [a, , c] = await members.openAll({ migrations })
+  const writes: Promise<unknown>[] = []
+  const { close } = DatabaseFile.prototype
+  const spy = vi.spyOn(DatabaseFile.prototype, 'close')
+  onTestFinished(() => spy.mockRestore())
+  spy.mockImplementationOnce(function (this: DatabaseFile) {
+    const closed = close.call(this)
+    writes.push(c.run('INSERT INTO t SELECT count(*) FROM t').catch((error) => error))
+    return closed
+  })
+  rmSync(join(members.folder, 'c/machines/main/1.sqlite'))
+  await waitFor('the repair', () => writes.length > 0)
+  expect(await writes[0]).toMatchObject({ changes: 1 })
+  expect(await a.all('SELECT x FROM t')).toEqual([{ x: 0 }])
+})
