@@ -75,20 +75,28 @@ test('a leader of 0.2.2 repairs a member that has lost its database', patient, a
   await cluster.repaired('b')
 })
 
-test('no database is copied while the only two have different rows', patient, async () => {
-  const cluster = await start()
-  for (const id of ['b', 'a']) await cluster.member(id).close()
-  damage(databaseOf(cluster.placeOf('a')), 'value')
-  await cluster.open('a')
-  expect(await cluster.read('a')).not.toEqual(right)
-  await cluster.loseDatabase('b')
-  const verdict = () => cluster.warnings.find((line) => /^(DIVERGED|REPAIRED)/.test(line))
-  await waitFor('the verdict', () => verdict() !== undefined, timeoutMs)
-  expect(verdict()).toMatch(/^DIVERGED .* does not copy .* a against c/)
-  await cluster.loseDatabase('a')
-  for (const id of ['a', 'b']) await cluster.repaired(id)
-  expect(await Promise.all(['a', 'b', 'c'].map(cluster.read))).toEqual([right, right, right])
-})
+test.each(['this release', '0.6.0'])(
+  '%s copies no database while the only two differ',
+  patient,
+  async (release) => {
+    const cluster = await start(release === '0.6.0' ? (await loadRelease(release)).sqlite : current)
+    for (const id of ['b', 'a']) await cluster.member(id).close()
+    damage(databaseOf(cluster.placeOf('a')), 'value')
+    await cluster.open('a')
+    expect(await cluster.read('a')).not.toEqual(right)
+    await cluster.loseDatabase('b')
+    await expect(cluster.member('b').ready()).rejects.toMatchObject({
+      code: 'DIVERGED',
+      message: expect.stringMatching(/b gets no copy .* a against c/),
+    })
+    const verdict = () => cluster.warnings.find((line) => /^(DIVERGED|REPAIRED)/.test(line))
+    await waitFor('the verdict', () => verdict() !== undefined, timeoutMs)
+    expect(verdict()).toMatch(/^DIVERGED .* does not copy .* a against c/)
+    await cluster.loseDatabase('a')
+    for (const id of ['a', 'b']) await cluster.repaired(id)
+    expect(await Promise.all(['a', 'b', 'c'].map(cluster.read))).toEqual([right, right, right])
+  },
+)
 
 async function recover(...args: string[]): Promise<string> {
   const write = vi.spyOn(process.stdout, 'write').mockReturnValue(true)
