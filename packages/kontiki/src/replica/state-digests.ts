@@ -189,8 +189,8 @@ export class Digests {
     this.#parts.undecided(
       `the members have different results by entry ${index}: ${division}; no side has a majority ` +
         'without counting copies of one state, so nothing is discarded; compare their data, and ' +
-        'let the members with the wrong data join again; with a database, stop all of them ' +
-        'instead, move their folders machines away, and start them',
+        'let the members with the wrong data join again; with a database, see "Choose the ' +
+        'right data" in docs/operations/data-directories.md instead',
     )
   }
 

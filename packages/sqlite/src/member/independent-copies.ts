@@ -146,7 +146,7 @@ function disagreement(id: string, groups: readonly string[][]): Error {
     'DIVERGED',
     'notApplied',
     `server ${id} does not copy its database to a member that waits for it, because the rows ` +
-      `differ: ${sides.join(' against ')}; if no repair follows, compare their data, stop the ` +
-      'member with the wrong data, move its folder machines away, and start it again',
+      `differ: ${sides.join(' against ')}; if no repair follows, see "Choose the right data" ` +
+      'in docs/operations/data-directories.md',
   )
 }
