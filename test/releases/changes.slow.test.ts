@@ -1,7 +1,10 @@
 /** Release 0.6.0 has a wrong `changes()`. Only a program that uses it loses its rollback. */
+import { renameSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
 import * as current from '@kontiki/sqlite'
 import * as kontiki from 'kontiki'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
+import { openDriver } from '../../packages/sqlite/src/engine/driver.ts'
 import { provideDriver } from '../../scripts/sqlite/driver.ts'
 import { waitFor } from '../harness/waiting.ts'
 import { collectWarnings } from '../harness/warnings.ts'
@@ -38,12 +41,16 @@ async function startCluster(first: Release, migrations = [schema]) {
   const { servers } = places[0] as Place
   const members = new Map<string, current.DatabaseMember>()
   const errors: unknown[] = []
+  /** The warnings about differences that no majority can repair. */
+  const differences: string[] = []
+  const dataDirOf = (id: string) => (places[ids.indexOf(id)] as Place).dataDir
   const restart = async (id: string, { openDatabase }: Release): Promise<void> => {
     await members.get(id)?.close()
     const place = places[ids.indexOf(id)] as Place
     const db = await openDatabase({ ...place, migrations, procedures, bootstrap: true })
     onTestFinished(() => db.close())
     db.server.on('error', (error) => errors.push(error))
+    db.server.on('warning', ({ code, text }) => code === 'DIVERGED' && differences.push(text))
     members.set(id, db)
     await db.ready()
   }
@@ -61,8 +68,12 @@ async function startCluster(first: Release, migrations = [schema]) {
   const features = () => members.get('a')?.server.status().features
   const isActive = () =>
     features()?.active?.names.includes('disk.revision-4') === true && !features()?.unused?.length
-  return { client, members, restart, expectOnAll, features, isActive }
+  const member = (id: string) => members.get(id) as current.DatabaseMember
+  const observed = { members, member, differences, features, isActive }
+  return { ...observed, client, dataDirOf, restart, expectOnAll }
 }
+
+type Cluster = Awaited<ReturnType<typeof startCluster>>
 
 test('a program with changes() is upgraded under writes, and loses no order', async () => {
   const warnings = collectWarnings()
@@ -88,6 +99,107 @@ test('a program with changes() is upgraded under writes, and loses no order', as
   const counts = 'SELECT count(*), (SELECT 1e6 - items FROM stock) FROM orders'
   await expectOnAll(counts, [[sold + 1, sold + 1]])
   expect(warnings).toContainEqual(expect.stringContaining('changes() can be wrong'))
+})
+
+const patient = { timeout: 600_000 }
+const patienceMs = 240_000
+
+const hasStopped = (db: current.DatabaseMember) => db.server.status().role === 'stopped'
+const isServing = (db: current.DatabaseMember) =>
+  !hasStopped(db) && !db.server.status().cluster?.repairs?.pending
+const ordersOf = async (db: current.Database) => (await db.table('SELECT id FROM orders')).rows
+
+/** Upgrades all members while batches sell. Returns the first id that is not sold. */
+async function upgradeUnderBatches({ client, member, restart }: Cluster, firstId: number) {
+  let nextId = firstId
+  let isSelling = true
+  const sell = async (): Promise<void> => {
+    for (; isSelling; nextId++)
+      await client.batch([{ sql: take }, { sql: order, params: [nextId] }])
+  }
+  const hasActivated = (db: current.DatabaseMember) =>
+    db.server.status().features?.active?.names.includes('disk.revision-4')
+  const upgrade = async (): Promise<void> => {
+    for (const id of ids) {
+      const wanted = nextId + 10
+      await waitFor('further sales', () => nextId >= wanted, patienceMs)
+      // On a busy host, the members of 0.6.0 lose different orders. `ready` must then report it.
+      await restart(id, current).catch((error) => {
+        expect(`${error.code} ${error.message}`).toMatch(/^(DIVERGED|SERVER_FAILED) .* differ/)
+      })
+    }
+    const hasEnded = () => ids.map(member).some((db) => hasActivated(db) || hasStopped(db))
+    await waitFor('the activation', hasEnded, patienceMs)
+  }
+  const stopSelling = (): void => {
+    isSelling = false
+  }
+  await Promise.all([sell(), upgrade().finally(stopSelling)])
+  return nextId
+}
+
+/** Waits until the copies are equal, or the cluster reports that it cannot make them so. */
+function awaitVerdict({ client, member, differences }: Cluster) {
+  const look = async () => {
+    if (differences.length > 0 || ids.map(member).some(hasStopped)) return 'reported'
+    await client.compare({ timeoutMs: 20_000 })
+    return 'equal'
+  }
+  return waitFor('equal copies, or a report', look, patienceMs)
+}
+
+/** Follows "Choose the right data" in the manual, and checks that the chosen orders remain. */
+async function chooseRightData({ member, dataDirOf, restart }: Cluster): Promise<void> {
+  const chosen = ids.findLast((id) => isServing(member(id))) as string
+  const orders = await ordersOf(member(chosen))
+  const wrong = ids.filter((id) => id !== chosen)
+  for (const id of wrong) await member(id).close()
+  for (const id of wrong) {
+    renameSync(join(dataDirOf(id), 'machines'), `${dataDirOf(id)}-machines`)
+    writeFileSync(join(dataDirOf(id), 'diverged'), 'pending\n')
+  }
+  await Promise.all(wrong.map((id) => restart(id, current)))
+  for (const id of ids) expect(await ordersOf(member(id))).toEqual(orders)
+}
+
+/** Sells with a statement that no member has in its cache, and checks each member's copy. */
+async function expectRightSales({ client, member }: Cluster, firstId: number): Promise<void> {
+  const sold = Array.from({ length: 10 }, (_, i) => firstId + i)
+  for (const id of sold)
+    await client.batch([{ sql: take }, { sql: order.toLowerCase(), params: [id] }])
+  await client.compare()
+  for (const db of ids.map(member)) {
+    expect((await ordersOf(db)).flat().filter((id) => Number(id) >= firstId)).toEqual(sold)
+    expect(await db.get('SELECT items FROM stock')).toEqual({ items: 1e6 - firstId - sold.length })
+  }
+}
+
+test('a program with changes() in batches is upgraded under writes', patient, async () => {
+  const cluster = await startCluster((await loadRelease('0.6.0')).sqlite)
+  await cluster.client.call('sell', [0, false])
+  const nextId = await upgradeUnderBatches(cluster, 0)
+  if ((await awaitVerdict(cluster)) === 'reported') await chooseRightData(cluster)
+  await expectRightSales(cluster, nextId)
+})
+
+test('three different copies are upgraded, reported and made equal', patient, async () => {
+  const earlier = (await loadRelease('0.6.0')).sqlite
+  const cluster = await startCluster(earlier)
+  const { client, member, dataDirOf, restart } = cluster
+  await client.call('sell', [0, false])
+  for (const id of ids.keys()) await client.call('sell', [id, true])
+  for (const id of ids) expect(await ordersOf(member(id))).toHaveLength(3)
+  await Promise.all(ids.map((id) => member(id).close()))
+  for (const [lost, id] of ids.entries()) {
+    const file = openDriver(join(dataDirOf(id), 'machines/main/1.sqlite'))
+    file.exec(`DELETE FROM orders WHERE id = ${lost}`)
+    file.close()
+  }
+  await Promise.all(ids.map((id) => restart(id, earlier)))
+  const nextId = await upgradeUnderBatches(cluster, ids.length)
+  expect(await awaitVerdict(cluster)).toBe('reported')
+  await chooseRightData(cluster)
+  await expectRightSales(cluster, nextId)
 })
 
 test('a schema with changes() activates the feature without a write', async () => {
