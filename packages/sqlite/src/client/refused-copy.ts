@@ -1,6 +1,6 @@
 /**
- * Ends the wait of `ready` on a member whose repair needs an operator. A leader sends no copy of its
- * database while the other members' rows differ, and compares them again before each attempt. The
+ * Ends the wait of `ready` on a member whose repair needs an operator. A leader sends no copy of
+ * its database while the other members' rows differ, and compares them before each attempt. The
  * waiting member applies no entries, so it reads the reports of those comparisons from the leader.
  */
 import type { DiskCalls, DiskMember } from 'kontiki'
