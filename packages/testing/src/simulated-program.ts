@@ -10,12 +10,12 @@ import {
   type ByteClient,
   bytesCodecs,
   type CallClock,
-  call,
   DiskMachine,
   Operations,
   type ProposeSettings,
   type QuerySettings,
   realClock,
+  sendWatch,
   sleep,
 } from 'kontiki/internal/library'
 import {
@@ -199,12 +199,11 @@ export class SimulatedProgram extends ProcessRuntime implements WatchingClient {
     return this.#operations.query(query, settings)
   }
 
-  async watch(query: Uint8Array, signal: AbortSignal, flags?: WatchFlags): Promise<Uint8Array> {
+  watch(query: Uint8Array, signal: AbortSignal, flags?: WatchFlags): Promise<Uint8Array> {
     const awaited: ClientCore['call'] = (method, fields, options, done) => {
       return this.#core.call(method, fields, options, this.#withWait(done))
     }
-    const endless = { timeoutMs: Infinity, signal }
-    return (await call({ call: awaited }, 'watch', { query, ...flags }, endless)).changes
+    return sendWatch({ call: awaited }, query, signal, flags)
   }
 
   async close(problem = 'the store was closed'): Promise<void> {

@@ -9,8 +9,10 @@ export function throwIfAborted(signals: Signals): void {
 }
 
 interface Caller<Result> {
-  resolve(result: Result): void
-  reject(error: unknown): void
+  readonly resolve: (result: Result) => void
+  readonly reject: (error: unknown) => void
+  /** The functions that stop listening to the caller's signals. */
+  cancellations: readonly (() => void)[]
 }
 
 /** One reason for all calls, because a new error would cost a stack trace each time. */
@@ -41,35 +43,35 @@ export class SharedCall<Result> {
   }
 
   /** Waits for the result, or rejects with the reason of a signal. None may have aborted yet. */
-  async join(signals: Signals): Promise<Result> {
-    let cancellations: (() => void)[] = []
-    try {
-      return await new Promise<Result>((resolve, reject) => {
-        const caller = { resolve, reject }
-        this.#callers.add(caller)
-        cancellations = signals.map((signal) => {
-          return onAbort(signal, () => this.#leave(caller, signal?.reason))
-        })
-      })
-    } finally {
-      for (const cancel of cancellations) cancel()
-    }
+  join(signals: Signals): Promise<Result> {
+    return new Promise((resolve, reject) => {
+      const caller: Caller<Result> = { resolve, reject, cancellations: [] }
+      const leave = (): void => this.#leave(caller, signals.find((one) => one?.aborted)?.reason)
+      caller.cancellations = signals.map((signal) => onAbort(signal, leave))
+      this.#callers.add(caller)
+    })
   }
 
   #leave(caller: Caller<Result>, reason: unknown): void {
+    stopListening(caller)
     caller.reject(reason)
     this.#callers.delete(caller)
-    if (this.#callers.size > 0 || this.#hasEnded) return
+    if (this.#callers.size > 0) return
     this.#end()
     this.#abandoned.abort(allCallersHaveLeft)
   }
 
-  /** Returns the callers that still wait. */
+  /** Returns the callers that still wait, which can no longer leave. */
   #end(): Iterable<Caller<Result>> {
     if (!this.#hasEnded) {
       this.#hasEnded = true
       this.#onEnd()
     }
+    for (const caller of this.#callers) stopListening(caller)
     return this.#callers
   }
+}
+
+function stopListening({ cancellations }: Pick<Caller<never>, 'cancellations'>): void {
+  for (const cancel of cancellations) cancel()
 }
