@@ -226,6 +226,20 @@ test('migrate does not capture other callers, and inherits PRAGMA foreign_keys',
   expect(await copy.rows('SELECT * FROM posts')).toEqual([[1]])
 })
 
+test('a migration includes the calls of a second adapter for its database', async () => {
+  const copy = new Copy({ migrations: [shop] })
+  const { migrate } = open(copy.db)
+  const { sequelize } = defineBlog(open(copy.db).sequelize)
+  const failing = migrate(async () => {
+    await sequelize.sync()
+    await sequelize.query(multiplication)
+    throw failure
+  })
+  await expect(failing).rejects.toBe(failure)
+  expect(await copy.rows('SELECT * FROM prices')).toEqual([[5]])
+  expect(await sequelize.getQueryInterface().showAllTables()).not.toContain('people')
+})
+
 test('three instances migrate, sync and run transactions at once', async () => {
   const dbs = await openInstances([shop])
   const orms = dbs.map((db) => open(db, { holdMs: 60_000 }))

@@ -3,6 +3,7 @@
  * take no lock, and use several connections, so the asynchronous context selects the statements.
  */
 import { AsyncLocalStorage } from 'node:async_hooks'
+import type { Database } from '../client/database.ts'
 import type { OpenTransaction } from '../client/transaction.ts'
 import { refusal } from '../engine/errors.ts'
 import type { Params, Table } from '../engine/values.ts'
@@ -15,13 +16,28 @@ export interface OrmTransaction {
   rollback(): Promise<void>
 }
 
+interface RunningMigrations {
+  readonly context: AsyncLocalStorage<Migration>
+  readonly running: Set<Migration>
+}
+
+/** Shared by the adapters of a database, or a migration that uses a second one would block it. */
+const migrationsByDatabase = new WeakMap<Database, RunningMigrations>()
+
 export class MigrationScope {
-  readonly #context = new AsyncLocalStorage<Migration>()
-  readonly #running = new Set<Migration>()
+  readonly #context: AsyncLocalStorage<Migration>
+  readonly #running: Set<Migration>
   readonly #session: Session
   readonly #toOrmError: (error: unknown, sql: string) => Error
 
-  constructor(session: Session, toOrmError: (error: unknown, sql: string) => Error) {
+  constructor(db: Database, session: Session, toOrmError: (error: unknown, sql: string) => Error) {
+    const shared = migrationsByDatabase.get(db) ?? {
+      context: new AsyncLocalStorage<Migration>(),
+      running: new Set<Migration>(),
+    }
+    migrationsByDatabase.set(db, shared)
+    this.#context = shared.context
+    this.#running = shared.running
     this.#session = session
     this.#toOrmError = toOrmError
   }

@@ -21,7 +21,7 @@ interface Sequelize {
   readonly options: { readonly dialectModule?: unknown; readonly foreignKeys?: boolean }
   readonly connectionManager: object
   readonly queryInterface: object
-  addHook(type: 'afterDefine', hook: (model: object) => void): void
+  addHook(type: 'afterDefine', hook: (model: { readonly sequelize: Sequelize }) => void): void
 }
 
 interface Transaction {
@@ -57,9 +57,8 @@ export function sequelizeConfig(
   readonly migrate: <Result>(callback: () => Result | PromiseLike<Result>) => Promise<Result>
 } {
   checkDatabase('sequelizeConfig', db)
-  const { nativeValues = false, ...ofTransactions } = adapterSettings('sequelizeConfig', settings)
   const checked = checkedClass(Sequelize)
-  const adapter = new SequelizeAdapter(checked, new Session(db, ofTransactions), nativeValues)
+  const adapter = new SequelizeAdapter(db, checked, adapterSettings('sequelizeConfig', settings))
   // A hook in the options would be replaced by the program's own `hooks`.
   checked.removeHook('afterInit', 'kontiki')
   checked.addHook('afterInit', 'kontiki', connectInstance)
@@ -108,11 +107,13 @@ class SequelizeAdapter {
   readonly #session: Session
   readonly #nativeValues: boolean
 
-  constructor(Sequelize: SequelizeClass, session: Session, nativeValues: boolean) {
+  constructor(db: Database, Sequelize: SequelizeClass, settings: AdapterSettings) {
+    const { nativeValues = false, ...ofTransactions } = settings
+    const session = new Session(db, ofTransactions)
     this.#class = Sequelize
     this.#session = session
     this.#nativeValues = nativeValues
-    this.migrations = new MigrationScope(session, (error, sql) => this.#toOrmError(error, sql))
+    this.migrations = new MigrationScope(db, session, (error, sql) => this.#toOrmError(error, sql))
   }
 
   connect(sequelize: Sequelize): void {
@@ -131,7 +132,10 @@ class SequelizeAdapter {
     for (const name of rebuilds) this.#makeAtomic(sequelize.queryInterface, name, prepareRebuild)
     this.#makeAtomic(sequelize.queryInterface, 'dropAllTables')
     for (const name of ['sync', 'drop', 'truncate']) this.#makeAtomic(sequelize, name)
-    sequelize.addHook('afterDefine', (model) => this.#makeAtomic(model, 'sync'))
+    sequelize.addHook('afterDefine', (model) => {
+      // An instance that is created from this one's options inherits the hook.
+      if (model.sequelize === sequelize) this.#makeAtomic(model, 'sync')
+    })
   }
 
   /** Makes a method run as a migration, unless its call has a transaction of Sequelize. */

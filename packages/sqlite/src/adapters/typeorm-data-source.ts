@@ -61,7 +61,7 @@ export function typeormDataSource<
   const all = withPlaceholders(options ?? {})
   const native = all.type === 'sqlite' ? sqlite3 : betterSqlite3
   const session = new Session(db, ofTransactions)
-  const migrations = new MigrationScope(session, (error, sql) => {
+  const migrations = new MigrationScope(db, session, (error, sql) => {
     return new classes.QueryFailedError(sql, [], native.errorOf(error))
   })
   const dataSource = new (dataSourceClass(classes, migrations))(all)
