@@ -17,6 +17,7 @@ beforeAll(provideDriver, 900_000)
 type Release = Library['sqlite']
 
 const ids = ['a', 'b', 'c']
+const patienceMs = 240_000
 const schema = `CREATE TABLE stock (id INTEGER PRIMARY KEY, items);
   INSERT INTO stock VALUES (1, 1e6);
   CREATE TABLE orders (id INTEGER PRIMARY KEY); CREATE TABLE changes (text)`
@@ -52,7 +53,7 @@ async function startCluster(first: Release, migrations = [schema]) {
     db.server.on('error', (error) => errors.push(error))
     db.server.on('warning', ({ code, text }) => code === 'DIVERGED' && differences.push(text))
     members.set(id, db)
-    await db.ready()
+    await db.ready({ timeoutMs: patienceMs })
   }
   await Promise.all(ids.map((id) => restart(id, first)))
   const client = first.connectDatabase({ servers, timeoutMs: 60_000 })
@@ -102,7 +103,6 @@ test('a program with changes() is upgraded under writes, and loses no order', as
 })
 
 const patient = { timeout: 600_000 }
-const patienceMs = 240_000
 
 const hasStopped = (db: current.DatabaseMember) => db.server.status().role === 'stopped'
 const isServing = (db: current.DatabaseMember) =>

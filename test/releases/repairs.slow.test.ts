@@ -85,7 +85,7 @@ test.each(['this release', '0.6.0'])(
     await cluster.open('a')
     expect(await cluster.read('a')).not.toEqual(right)
     await cluster.loseDatabase('b')
-    await expect(cluster.member('b').ready()).rejects.toMatchObject({
+    await expect(cluster.member('b').ready({ timeoutMs: 300_000 })).rejects.toMatchObject({
       code: 'DIVERGED',
       message: expect.stringMatching(/b gets no copy .* a against c/),
     })

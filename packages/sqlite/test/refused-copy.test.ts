@@ -1,7 +1,8 @@
-/** `ready` does not wait for ever for a copy of the database that the leader refuses to send. */
+/** `ready` reports that the leader refuses to send its member a copy of the database. */
 import type { DiskCalls, DiskMember } from 'kontiki'
 import { Deadline, readySteps } from 'kontiki/internal/library'
 import { expect, test, vi } from 'vitest'
+import { collectWarnings } from '../../../test/harness/warnings.ts'
 import { Database } from '../src/client/database.ts'
 import { RefusedCopyWatch, refusedCopyWatches } from '../src/client/refused-copy.ts'
 import type { Route } from '../src/client/route.ts'
@@ -34,24 +35,34 @@ function waitingMember(comparedAtMs: number[], lastApplied = (_nowMs: number) =>
   return { runtime, route, query }
 }
 
+const limited = { timeoutMs: 2 * copyArrivesAtMs }
 const refusal = { code: 'DIVERGED', message: expect.stringMatching(/c gets no .* a against b/) }
 
 test('all callers of ready fail after the second refusal, and share their queries', async () => {
   const { runtime, route, query } = waitingMember([5000, 25_000])
   const db = new Database(route, [])
-  const errors = await Promise.all(Array.from({ length: 100 }, () => db.ready().catch((e) => e)))
+  const errors = await Promise.all(
+    Array.from({ length: 100 }, () => db.ready(limited).catch((e) => e)),
+  )
   for (const error of errors) expect(error).toMatchObject(refusal)
   expect(runtime.now()).toBe(25_000)
   // The refusals of an earlier call do not count for the next one.
-  await db.ready()
+  await db.ready(limited)
   await runtime.sleep(10_000)
   expect(query.mock.calls.length).toBeLessThan(copyArrivesAtMs / 1000)
+})
+
+test('ready without a timeout warns, and keeps waiting', async () => {
+  const warnings = collectWarnings()
+  const { runtime, route } = waitingMember([5000, 25_000])
+  expect(await runtime.timeOf(new Database(route, []).ready())).toBe(copyArrivesAtMs)
+  expect(warnings).toEqual([refusal.message])
 })
 
 test("a store's ready fails too while its migrations wait for the copy", async () => {
   const { runtime, route } = waitingMember([5000, 25_000])
   const steps = readySteps.get(new Database(route, ['CREATE TABLE t (x)']))
-  await expect(steps?.finish(Deadline.start({}, runtime))).rejects.toMatchObject(refusal)
+  await expect(steps?.finish(Deadline.start(limited, runtime))).rejects.toMatchObject(refusal)
 })
 
 test.each([
@@ -64,5 +75,5 @@ test.each([
   },
 ])('ready keeps waiting if $when', async ({ comparedAtMs, lastApplied }) => {
   const { runtime, route } = waitingMember(comparedAtMs, lastApplied)
-  expect(await runtime.timeOf(new Database(route, []).ready())).toBe(copyArrivesAtMs)
+  expect(await runtime.timeOf(new Database(route, []).ready(limited))).toBe(copyArrivesAtMs)
 })

@@ -19,7 +19,8 @@ const kontikiError: Advice = {
   CLOSED: `This is normal during a shutdown: catch it around watches, locks and \`ready\`.`,
   UNUSABLE: 'SQLite cannot open its file. Use a shorter `dataDir`.',
   DIVERGED: `Two copies of a database differ, so neither is passed on. ${divergence}`,
-  OVERLOADED: 'Start fewer operations at a time, and repeat this one later.',
+  OVERLOADED: `Start fewer operations at a time, and repeat this one later. For a watch or a
+    subscription, see [many subscribers](channels.md#many-subscribers).`,
   TOO_LARGE: 'Split the value, or read fewer keys at a time. See the [limits](limits.md).',
   SESSION_EXPIRED: 'The command is not executed again. Read the state to find out if it ran.',
   ANSWER_LOST: 'Do not repeat the command blindly: `outcome` is `unknown` or `applied`.',
@@ -227,6 +228,8 @@ export const processWarnings: Advice = {
     the database. Long statements wait. If that lasts, raise the limit that the message names.`,
   KONTIKI_DIRECTORY_LOCKED: `The start waits for a process on another host that has
     [locked the data directory](../operations/data-directories.md#network-volumes).`,
+  KONTIKI_COPY_REFUSED: `This member waits for a copy of the database, but the other members differ.
+    [Choose the right data](../operations/data-directories.md#choose-the-right-data).`,
   KONTIKI_OLD_RUNTIME: 'Some features fail on this version of Bun. Upgrade it.',
   KONTIKI_SLOW_IMPORT: `A step of \`db.import\` has taken five seconds. If a member warns with
     \`DISK_FULL\`, free the space that the message names, and the import continues.`,

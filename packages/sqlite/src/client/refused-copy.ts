@@ -1,9 +1,10 @@
 /**
- * Ends the wait of `ready` on a member whose repair needs an operator. A leader sends no copy of
+ * Reports to `ready` that its member's repair needs an operator. A leader sends no copy of
  * its database while the other members' rows differ, and compares them before each attempt. The
  * waiting member applies no entries, so it reads the reports of those comparisons from the leader.
  */
 import type { DiskCalls, DiskMember } from 'kontiki'
+import { warnOnce } from 'kontiki/internal/library'
 import { SqlError } from '../engine/errors.ts'
 import { type Runtime, repeat } from '../engine/runtime.ts'
 import { decodeResponse, encode, type PackedTable } from '../engine/values.ts'
@@ -28,7 +29,7 @@ export class RefusedCopyWatch {
   readonly #calls: DiskCalls
   readonly #server: DiskMember['server']
   readonly #runtime: Runtime
-  /** The functions that reject the current waits. All waits share one watch. */
+  /** The functions that report a refusal to the current waits. All waits share one watch. */
   readonly #waits = new Set<(error: Error) => void>()
   #stopWatching = (): void => {}
 
@@ -38,11 +39,15 @@ export class RefusedCopyWatch {
     this.#runtime = runtime
   }
 
-  /** Settles like `wait`, or rejects with `DIVERGED` once the leader keeps refusing the copy. */
-  unlessRefused(wait: Promise<void>): Promise<void> {
+  /**
+   * Settles like `wait`, or rejects with `DIVERGED` once the leader keeps refusing the copy. A wait
+   * without a timeout only warns: an error would end its program, and so cost the cluster a voter.
+   */
+  unlessRefused(wait: Promise<void>, timeoutMs: number = Infinity): Promise<void> {
+    const warn = ({ message }: Error): void => warnOnce('KONTIKI_COPY_REFUSED', message)
     let fail: (error: Error) => void
     return new Promise<void>((resolve, reject) => {
-      fail = reject
+      fail = timeoutMs === Infinity ? warn : reject
       this.#waits.add(fail)
       if (this.#waits.size === 1) this.#stopWatching = this.#watch()
       wait.then(resolve, reject)
