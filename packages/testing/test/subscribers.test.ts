@@ -227,3 +227,19 @@ test('the subscribers of a killed member move to one that is at its limit', asyn
   await cluster.until(() => all.every((heard) => heard.length > 0))
   expect(all).toEqual(numbers(10).map((n) => [n]))
 })
+
+test('subscribers beyond the reserve still get their messages', async () => {
+  const { cluster, ada, bob, waiting } = setUp({ service: { watchesMax: 2 } })
+  const after = await bob.channel('any').currentId()
+  const channels = numbers(8).map((n) => `users/${n}`)
+  await Promise.all(channels.map((name) => bob.channel(name).publish('first')))
+  // A subscriber that is busy with a message holds no place, so all are admitted.
+  const subscriptions = channels.map((name) => ada.channel(name).subscribe({ after }))
+  for (const one of subscriptions) await one.next()
+  const next = subscriptions.map((one) => one.next())
+  for (const one of next) one.catch(() => {})
+  await cluster.run(2000)
+  expect(waiting()).toBe(4)
+  await bob.channel('users/7').publish('second')
+  expect((await next[7])?.value?.message).toBe('second')
+})

@@ -17,7 +17,7 @@ export type KontikiErrorCode =
   | 'ABORTED'
   /** The client was closed, or the server on which the method was called. */
   | 'CLOSED'
-  /** This client has too many pending operations. */
+  /** This client has too many pending operations, or its server too many watches. */
   | 'OVERLOADED'
   /** The command or query exceeds the size limit of this client or of the cluster. */
   | 'TOO_LARGE'

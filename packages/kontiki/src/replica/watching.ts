@@ -37,6 +37,8 @@ interface EndedWatchers {
   readonly why: Failure | null
 }
 
+type WatchResult = { readonly changes: Uint8Array } | Failure
+
 interface WatchServiceParts {
   readonly server: Pick<RaftDriver, 'soon'>
   readonly machine: Pick<SessionMachine, 'openWatch'>
@@ -57,6 +59,8 @@ const leaderlessRoleChangesMax = 4
 const warningIntervalMs: Milliseconds = 10_000
 
 const noLeader: Failure = failure('unavailable', 'this server finds no leader')
+
+const tooManyWatches: Failure = failure('overloaded', 'too many watches wait (service.watchesMax)')
 
 /** Whether a request ends the waiting watch with the same id. */
 export function isWatchCancellation(request: ClientRequestMessage): boolean {
@@ -103,8 +107,9 @@ export class WatchService {
     } else if (this.#poolOf(isUrgent).hasRoom(request.query.length, mayUseReserve)) {
       this.#answer(this.#add(request, reply))
     } else {
-      const refusal = failure('overloaded', 'too many watches wait (service.watchesMax)')
-      reply(responseTo(request, { ...refusal, isFinal: isFirst }))
+      // A watch that has begun asks again and again. So it gets its changes even without a place.
+      const result = isFirst ? null : this.#resultWithoutWaiting(request.query)
+      reply(responseTo(request, result ?? { ...tooManyWatches, isFinal: isFirst }))
       this.#warnOfRefusal()
     }
   }
@@ -262,7 +267,14 @@ export class WatchService {
     watcher.reply(responseTo(watcher, result))
   }
 
-  #resultOf(query: WaitingQuery | null): { readonly changes: Uint8Array } | Failure | null {
+  #resultWithoutWaiting(bytes: Uint8Array): WatchResult | null {
+    const query = this.#parts.machine.openWatch(bytes, () => {})
+    const result = this.#resultOf(query)
+    query?.close()
+    return result
+  }
+
+  #resultOf(query: WaitingQuery | null): WatchResult | null {
     const { responseBytesMax } = this.#parts.options
     if (query === null) return failure('badRequest', 'this state machine has no watches')
     try {
