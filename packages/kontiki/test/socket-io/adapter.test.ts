@@ -194,6 +194,7 @@ describe('a request to the other servers', () => {
     const { a, b } = await startPair()
     b.socket.data = { id: 1n }
     await expect(a.io.fetchSockets()).rejects.toThrow(/could not send its response.*BigInt/)
+    expect(b.errors.map(String)).toEqual([expect.stringContaining('BigInt')])
   })
 
   test('ends after requestTimeoutMs', async () => {

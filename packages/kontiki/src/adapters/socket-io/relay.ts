@@ -157,7 +157,12 @@ export class Relay {
         return encode(this.#id, to, responseWith({ sealed }))
       },
       publish: (envelope) => withoutRequestSpans(() => this.#channel.publish(envelope)),
-      refuse: (error) => void this.#refuse(to, responseWith({}), error),
+      refuse: (error) => {
+        // Only the caller can remedy an exceeded budget. Other faults lie in this server.
+        const code = (error as { code?: string } | null)?.code
+        if (code !== 'noSpace' && code !== 'OVERLOADED') this.#report(error)
+        void this.#refuse(to, responseWith({}), error)
+      },
     })
   }
 
