@@ -10,13 +10,17 @@ import { SharedCall, type Signals, throwIfAborted } from './shared-call.ts'
 /** All callers of a query continue in one turn of the event loop, which must stay short. */
 const callersMax = defineLimit('watch.revisionCallersMax', 256, 2)
 
-const pendingQueriesMax = 16
+/** This many queries are sent without waiting, because a watch misses changes until its answer. */
+const promptQueriesMax = defineLimit('watch.promptQueriesMax', 512, 2)
+
+/** Beyond those, the cluster is slow, and only this many further queries are sent at a time. */
+const furtherQueriesMax = 16
 
 type Ask = (signal: AbortSignal) => Promise<StoreStats>
 
 export class RevisionQueries {
   readonly #ask: Ask
-  readonly #slots = new RequestSlots(pendingQueriesMax)
+  readonly #slots = new RequestSlots(furtherQueriesMax)
   /** The newest query, as long as it has not been sent. */
   #unsent: SharedCall<StoreStats> | null = null
   #pendingCount = 0
@@ -34,16 +38,18 @@ export class RevisionQueries {
 
   #newQuery(): SharedCall<StoreStats> {
     const isAlone = this.#pendingCount === 0
+    const isPrompt = this.#pendingCount < promptQueriesMax()
     const stopJoining = (): void => {
       if (this.#unsent === query) this.#unsent = null
     }
     const sendLater: Ask = async (signal) => {
       // The calls that are made together with this one share its query.
       await null
-      return await this.#slots.run(signal, () => {
+      const send = (): Promise<StoreStats> => {
         stopJoining()
         return this.#ask(signal)
-      })
+      }
+      return await (isPrompt ? send() : this.#slots.run(signal, send))
     }
     const query = new SharedCall(isAlone ? this.#ask : sendLater, () => {
       this.#pendingCount -= 1
