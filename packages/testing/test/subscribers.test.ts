@@ -175,6 +175,18 @@ test('subscriptions that begin together share the query for the revision', async
   expect(queries).toHaveBeenCalledTimes(3)
 })
 
+test('watches that begin one after the other ask for the revision without waiting', async () => {
+  const { ada } = setUp()
+  await ada.ready()
+  const queries = vi.spyOn(SimulatedProgram.prototype, 'query')
+  queries.mockImplementation(() => new Promise(() => {}))
+  for (const n of numbers(600)) {
+    ada.watch(`key/${n}`)
+    for (const _ of numbers(10)) await null
+  }
+  expect(queries).toHaveBeenCalledTimes(512 + 16)
+})
+
 test('at the limit new calls fail, while subscriptions, locks and jobs go on', async () => {
   const { cluster, ada, bob, waiting } = setUp({ service: { watchesMax: 10 } })
   const leaving = new AbortController()
@@ -188,10 +200,11 @@ test('at the limit new calls fail, while subscriptions, locks and jobs go on', a
     () => ada.channel('late').subscribe().next(),
     () => ada.watch('key').next(),
     () => observing.next(),
-    () => ada.queue('unserved', { keep: '1h' }).get('job', { wait: '1m' }),
   ]) {
     await expect(call()).rejects.toMatchObject(overloaded)
   }
+  const waited = await ada.queue('unserved', { keep: '1h' }).get('job', { wait: '1s' })
+  expect(waited?.state).toBe('waiting')
   const second = listen(ada, 'users/1')
   const done: unknown[] = []
   ada

@@ -163,7 +163,7 @@ export abstract class RemoteConnection extends StoreConnection {
     try {
       for (;;) {
         const changes = await reader.read(signals)
-        await this.waitForTurn(watchClass)
+        await this.waitForTurn(watchClass, true)
         for (const change of changes) {
           throwIfAborted([this.closed, signal])
           yield itemOf(change)

@@ -46,6 +46,9 @@ const largeResultTimeoutMs = 5000
 /** A watch yields to the event loop after this many changes. */
 const changesPerTurn = defineLimit('watch.changesPerTurn', 1000, 2)
 
+/** A watch that is further behind than this may have to search the history for a long time. */
+const recentRevisions = 1000
+
 /** The connection to a server in this process. Its own requests pass all permission checks. */
 export class LocalConnection<Server extends MemberServer = ByteServer> extends StoreConnection {
   readonly name: string
@@ -150,7 +153,8 @@ export class LocalConnection<Server extends MemberServer = ByteServer> extends S
     let yielded = 0
     try {
       for (;;) {
-        const turn = watch.isUpToDate ? null : this.waitForTurn(watchClass)
+        const isBehind = watch.nextRevision < this.machine.watches.revision - recentRevisions
+        const turn = watch.isUpToDate ? null : this.waitForTurn(watchClass, isBehind)
         if (turn !== null) await turn
         this.closed.throwIfAborted()
         signal?.throwIfAborted()

@@ -9,17 +9,32 @@ test('busy subscribers of one channel get their message in several turns', async
   await store.ready()
   let inThisTurn = 0
   let mostInOneTurn = 0
-  const loops = Array.from({ length: 400 }, async () => {
+  const loops = Array.from({ length: 2500 }, async () => {
     for await (const _ of store.channel('board').subscribe()) {
       if (inThisTurn++ === 0) setImmediate(() => (inThisTurn = 0))
       mostInOneTurn = Math.max(mostInOneTurn, inThisTurn)
-      for (const end = performance.now() + 1; performance.now() < end; );
+      for (const end = performance.now() + 0.1; performance.now() < end; );
       break
     }
   })
   await store.channel('board').publish('hello')
   await Promise.all(loops)
-  expect(mostInOneTurn).toBeLessThan(200)
+  expect(mostInOneTurn).toBeLessThan(1500)
+})
+
+test("a member's watches see its write before the writer continues", async () => {
+  const store = await openStore({ storage: 'memory', timeoutMs: 60_000 })
+  onTestFinished(() => store.close())
+  await store.ready()
+  const caches: unknown[] = Array(100).fill(null)
+  const follow = async (at: number) => {
+    for await (const change of store.watch('key')) caches[at] = change.revision
+  }
+  for (const at of caches.keys()) follow(at).catch(() => {})
+  for (let left = 30; left > 0; left--) {
+    const { revision } = await store.put('key', left)
+    expect(new Set(caches)).toEqual(new Set([revision]))
+  }
 })
 
 test('slots start requests in their order, and skip those that were given up', async () => {

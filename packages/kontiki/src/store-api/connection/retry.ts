@@ -44,14 +44,14 @@ export async function withRetry<Result>(
 }
 
 /**
- * Resolves when `keys` may have changed after `revision`, which includes temporary errors. The
- * first wait of a call rejects with `OVERLOADED` if the server has too many watches.
+ * Resolves when `keys` may have changed after `revision`, which includes temporary errors. With
+ * `isFirst`, it rejects with `OVERLOADED` if the server has too many watches.
  */
 export async function waitForChange(
   connection: StoreConnection,
   keys: KeyRange,
   revision: number,
-  { signal, isFirst }: { readonly signal: AbortSignal; readonly isFirst: boolean },
+  { signal, isFirst = false }: { readonly signal: AbortSignal; readonly isFirst?: boolean },
 ): Promise<void> {
   await connection.until(signal, async (ended) => {
     try {

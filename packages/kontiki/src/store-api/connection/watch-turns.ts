@@ -3,30 +3,47 @@
  * 100,000 subscribers. If they all continued at once, no heartbeat would be sent for a second.
  */
 import { Fifo } from '../../base/fifo.ts'
-import type { CallClock } from '../../library/index.ts'
 
 /**
- * Watches that wake together all ask for their turn before any of them has used time. So only this
- * many continue at once, and the others one after the other.
+ * This many watches continue at once in each turn. So in a member with few watches, they see a
+ * write before its caller does. Further watches continue one after the other, as time allows.
  */
-const unqueuedMax = 64
+const unqueuedMax = 1000
+
+interface WatchTurnsParts {
+  /** Returns a promise for the next turn if this one has run long; otherwise null. */
+  readonly pace: () => Promise<void> | null
+  /** Runs an action after the watches that wake together have asked for their turn. */
+  readonly soon: (action: () => void) => void
+}
 
 export class WatchTurns {
-  readonly #clock: Pick<CallClock, 'pace'>
+  readonly #parts: WatchTurnsParts
   readonly #waiting = new Fifo<() => void>()
   #unqueued = 0
   #isResuming = false
 
-  constructor(clock: Pick<CallClock, 'pace'>) {
-    this.#clock = clock
+  constructor(parts: WatchTurnsParts) {
+    this.#parts = parts
   }
 
-  /** Returns null if a watch may continue now. Otherwise the promise resolves when it may. */
-  take(): Promise<void> | null {
-    if (!this.#isResuming && this.#unqueued < unqueuedMax && !this.#clock.pace?.()) {
-      this.#unqueued += 1
-      return null
-    }
+  /**
+   * Returns null if a watch may continue now. Otherwise the promise resolves when it may. A watch
+   * that `mayTakeLong` does not continue in a turn that has already run long.
+   */
+  take(mayTakeLong: boolean): Promise<void> | null {
+    const isCrowded = this.#isResuming || this.#unqueued >= unqueuedMax
+    if (isCrowded || (mayTakeLong && this.#parts.pace() !== null)) return this.#enqueue()
+    if (this.#unqueued === 0) this.#parts.soon(this.#resetCount)
+    this.#unqueued += 1
+    return null
+  }
+
+  readonly #resetCount = (): void => {
+    this.#unqueued = 0
+  }
+
+  #enqueue(): Promise<void> {
     const turn = new Promise<void>((resume) => this.#waiting.push(resume))
     if (!this.#isResuming) void this.#resumeAll()
     return turn
@@ -36,10 +53,9 @@ export class WatchTurns {
     this.#isResuming = true
     do {
       // Even without a pause, this lets the previous watch run before the clock is read again.
-      await this.#clock.pace?.()
+      await this.#parts.pace()
       this.#waiting.shift()?.()
     } while (this.#waiting.length > 0)
-    this.#unqueued = 0
     this.#isResuming = false
   }
 }
