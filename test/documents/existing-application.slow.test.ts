@@ -49,7 +49,7 @@ async function ask(instance: Program, sql: string): Promise<Record<string, unkno
   return JSON.parse(rows)
 }
 
-test('three instances start together on an imported file, and survive the loss of one', async () => {
+test('three instances start together on an imported file, and survive a crash', async () => {
   const projects = [newProject(), newProject(), newProject()] as const
   const file = openDriver(join(projects[0], 'app.sqlite'))
   file.exec("CREATE TABLE pages (title TEXT); INSERT INTO pages VALUES ('home')")

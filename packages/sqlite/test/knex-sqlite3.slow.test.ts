@@ -1,4 +1,4 @@
-/** Programs that were written for Knex's client for sqlite3 recognize the adapter as that client. */
+/** Programs written for the Knex client for sqlite3 recognize the adapter as that client. */
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { type KnexSettings, knexConfig } from '../src/index.ts'
 import { Copy } from './copy.ts'
