@@ -53,6 +53,9 @@ const turnBudgetMs: Milliseconds = 10
 /** This many watches are closed in the turn in which their connection ends. */
 const closedAtOnceMax = 1000
 
+/** Enough steps for the store to read one answer, for a request that cannot wait for a turn. */
+const immediateStepsMax = 32
+
 /** Watches fail after this many role changes without a leader. A normal election needs fewer. */
 const leaderlessRoleChangesMax = 4
 
@@ -268,8 +271,15 @@ export class WatchService {
   }
 
   #resultWithoutWaiting(bytes: Uint8Array): WatchResult | null {
-    const query = this.#parts.machine.openWatch(bytes, () => {})
-    const result = this.#resultOf(query)
+    let hasMoreSteps = true
+    const query = this.#parts.machine.openWatch(bytes, () => {
+      hasMoreSteps = true
+    })
+    let result: WatchResult | null = null
+    for (let step = 0; result === null && hasMoreSteps && step < immediateStepsMax; step++) {
+      hasMoreSteps = false
+      result = this.#resultOf(query)
+    }
     query?.close()
     return result
   }
