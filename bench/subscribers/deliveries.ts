@@ -26,6 +26,8 @@ export function hostNowMs(): number {
 export class Deliveries {
   /** The numbers of the messages that are on their way, by channel. */
   readonly #awaited = new Map<number, number[]>()
+  /** The messages whose `publish` has failed. They may arrive, but need not. */
+  readonly #excused = new Set<number>()
   #skipped = 0
   #unexpected = 0
 
@@ -51,7 +53,15 @@ export class Deliveries {
     this.#awaited.set(channel, [...(this.#awaited.get(channel) ?? []), number])
   }
 
+  excuse(channel: number, number: number): void {
+    const others = this.#awaited.get(channel)?.filter((other) => other !== number) ?? []
+    if (others.length === 0) this.#awaited.delete(channel)
+    else this.#awaited.set(channel, others)
+    this.#excused.add(number)
+  }
+
   receive({ channel, number }: Pick<Receipt, 'channel' | 'number'>): void {
+    if (this.#excused.delete(number)) return
     const awaited = this.#awaited.get(channel) ?? []
     const position = awaited.indexOf(number)
     if (position < 0) {

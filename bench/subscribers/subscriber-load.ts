@@ -67,6 +67,9 @@ export async function measureLoad(
   const runPhase = async (load: Rates, ms: number, delays = new Histogram()) => {
     const before = await cpuUs()
     const offered = await users.offer(load, delay(ms), delays)
+    if (!users.deliveries.areComplete) throw new Error('messages do not arrive')
+    // New subscriptions that have not reached the servers yet belong to this phase.
+    await broker.waitForSubscriptions(users.count)
     const after = await cpuUs()
     const us = after.all - before.all
     const serversUs = after.servers - before.servers

@@ -125,7 +125,6 @@ class Round {
     const subscribed = await subscribeAll(broker, users, count)
     const figures = { ...subscribed, ...(await measureLoad(broker, users, load)) }
     this.#add('load', part, figures)
-    await broker.waitForSubscriptions(count)
     return figures
   }
 

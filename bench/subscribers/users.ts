@@ -42,6 +42,10 @@ export class Users {
     this.#text = 'x'.repeat(payloadBytes)
   }
 
+  get count(): number {
+    return this.#channels.length
+  }
+
   /** Adds users. Resolves when the servers hold their subscriptions. */
   async add(count: number): Promise<void> {
     const total = this.#channels.length + count
@@ -103,7 +107,10 @@ export class Users {
     const note = { number: ++this.#lastNote, sentMs: hostNowMs(), text: this.#text }
     this.deliveries.expect(channel, note.number)
     const sending = this.#broker.publish(channelName(channel), note)
-    return sending.catch((error) => this.errors.push(String(error)))
+    return sending.catch((error) => {
+      this.deliveries.excuse(channel, note.number)
+      this.errors.push(String(error))
+    })
   }
 
   /** A user stays while a message is on its way to it, so every message must arrive. */

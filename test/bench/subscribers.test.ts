@@ -25,6 +25,14 @@ describe('the record of messages', () => {
     expect(deliveries.isAwaited(7)).toBe(!numbers.includes(3))
   })
 
+  test.each([[[2]], [[1, 2]]])('accepts %j if the first publish has failed', (numbers) => {
+    const deliveries = new Deliveries()
+    for (const number of [1, 2]) deliveries.expect(7, number)
+    deliveries.excuse(7, 1)
+    for (const number of numbers) deliveries.receive({ channel: 7, number })
+    expect([deliveries.missed, deliveries.unexpected]).toEqual([0, 0])
+  })
+
   test('does not accept a message on another channel', () => {
     const deliveries = new Deliveries()
     deliveries.expect(7, 1)
