@@ -38,9 +38,16 @@ export function sum(values: readonly number[]): number {
 }
 
 /** Asks the processes that have not been killed. */
-export function askRunning<Answer>(group: Group, ask: string): Promise<Answer[]> {
+function askRunning<Answer>(group: Group, ask: string): Promise<Answer[]> {
   const running = group.members.flatMap(({ isRunning }, number) => (isRunning ? [number] : []))
   return Promise.all(running.map((number) => group.ask<Answer>(number, ask)))
+}
+
+/** Asks one process at a time, because a majority that collects garbage would lose its leader. */
+export async function heldBytesOf(group: Group): Promise<number> {
+  let bytes = 0
+  for (const number of group.members.keys()) bytes += await group.ask<number>(number, 'heldBytes')
+  return bytes
 }
 
 /** Runs an action with three members. One follower serves all subscriptions at first. */
@@ -65,7 +72,7 @@ export async function withKontiki(action: (broker: KontikiBroker) => Promise<voi
         makeLeader,
         publish: (channel, note) => store.channel(channel).publish(note),
         waitForSubscriptions: (count) => waitForCount(count, countWatches),
-        heldBytes: () => askRunning<number>(members, 'heldBytes').then(sum),
+        heldBytes: () => heldBytesOf(members),
         cpuUs: () => askRunning<number>(members, 'cpuUs').then(sum),
         startMeters: () => askRunning(members, 'startMeter'),
         stopMeters: () => askRunning<Pause>(members, 'stopMeter'),
@@ -118,5 +125,5 @@ async function waitForCount(wanted: number, count: () => Promise<number>): Promi
     if (held !== wanted) throw new Error(`they hold ${held}`)
     return true
   }
-  await waitFor(`the servers hold ${wanted} subscriptions`, isReached, 60_000, 10)
+  await waitFor(`the servers hold ${wanted} subscriptions`, isReached)
 }

@@ -1,7 +1,7 @@
 /** Measures what subscriptions and their messages cost, while users come and go. */
 import { setTimeout as delay } from 'node:timers/promises'
 import { Histogram } from '../load/histogram.mjs'
-import { type Broker, type Pause, sum } from './brokers.ts'
+import { type Broker, heldBytesOf, type Pause, sum } from './brokers.ts'
 import { type LoadFigures, meanWithNoise, sampleCount } from './subscriber-figures.ts'
 import type { Rates, Users } from './users.ts'
 
@@ -9,7 +9,7 @@ import type { Rates, Users } from './users.ts'
 const warmUpUsers = 5000
 
 export async function heldBytes(broker: Broker): Promise<{ servers: number; clients: number }> {
-  const clients = sum(await broker.clients.askAll<number>('heldBytes'))
+  const clients = await heldBytesOf(broker.clients)
   return { servers: await broker.heldBytes(), clients }
 }
 

@@ -21,7 +21,7 @@ export interface Offered {
 const roundMs = 40
 
 const batchSize = 5000
-const arrivalMsMax = 30_000
+const arrivalMsMax = 60_000
 
 export class Users {
   readonly deliveries = new Deliveries()
