@@ -36,14 +36,13 @@ export async function killServingMember(
   const stopPauses = await startPauses(broker)
   const stopOwnProbes = startProbes(broker.store)
   await clients.askAll('startProbes')
+  const errors: string[] = []
   let killed = all[victim] as MemberState
   const kill = async (): Promise<void> => {
     await delay(marginMs)
     killed = await members.ask<MemberState>(victim, 'state')
     await members.members[victim]?.kill()
-    await waitFor('the other members hold the subscriptions', async () => {
-      return sum((await broker.states()).map((state) => state.watches)) >= movedPart * sum(watches)
-    })
+    await waitForMove(broker, sum(watches)).catch((error) => errors.push(String(error)))
     await delay(marginMs)
   }
   const delays = new Histogram()
@@ -66,8 +65,16 @@ export async function killServingMember(
     ...(await stopPauses()),
   }
   await members.restart(victim)
-  const wrongRole = killed.role === role ? [] : [`the killed member was a ${killed.role}`]
-  return { figures, errors: [...wrongRole, ...lock.errors, ...job.errors] }
+  if (killed.role !== role) errors.push(`the killed member was a ${killed.role}`)
+  return { figures, errors: [...errors, ...lock.errors, ...job.errors] }
+}
+
+async function waitForMove(broker: KontikiBroker, watches: number): Promise<void> {
+  await waitFor(`the other members hold the ${watches} subscriptions`, async () => {
+    const held = sum((await broker.states()).map((state) => state.watches))
+    if (held < movedPart * watches) throw new Error(`they hold ${held}`)
+    return true
+  })
 }
 
 function combined(results: readonly ProbeResult[]): ProbeResult {
