@@ -2,12 +2,12 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
-import { openDriver } from '../../packages/sqlite/src/engine/driver.ts'
-import { loadLibraries } from '../../packages/sqlite/test/orm-libraries.ts'
-import { Program } from '../harness/running.ts'
-import { freePorts } from '../harness/waiting.ts'
-import { readText, root } from '../tidy/tree.ts'
-import { blocksOf, linkedProject } from './pages.ts'
+import { blocksOf, linkedProject } from '../../../test/documents/pages.ts'
+import { Program } from '../../../test/harness/running.ts'
+import { freePorts } from '../../../test/harness/waiting.ts'
+import { readText, root } from '../../../test/tidy/tree.ts'
+import { openDriver } from '../src/engine/driver.ts'
+import { loadLibraries } from './orm-libraries.ts'
 
 const page = readText('docs/guide/existing-application.md')
 const blocks = blocksOf(page).map(({ code }) => code)
