@@ -15,8 +15,10 @@ const dependenciesQuery = `SELECT name, tbl_name, NULL FROM sqlite_schema WHERE 
   UNION ALL SELECT tbl_name, NULL, sql FROM sqlite_schema WHERE type = 'trigger'`
 const tablesQuery = "SELECT name, sql FROM sqlite_schema WHERE type = 'table' ORDER BY name"
 
-/** A statement shows a name with quotes in another form, and does not name the internal tables. */
-const hiddenNames = /['"`]|^(sqlite|_kontiki)_/
+/** A statement shows these names in another form, so each of them may occur in it. */
+const namesWithQuotes = /['"`]/
+/** A statement can change these tables without naming them. */
+const internalNames = /^(sqlite|_kontiki)_/
 /** The virtual table `t` stores its rows in tables such as `t_content`. */
 const shadowName =
   /^(.*)_(config|content|data|docsize|idx|node|parent|rowid|segdir|segments|stat)$/s
@@ -46,13 +48,16 @@ function findAffectedTables(connection: Connection, statements: readonly string[
   for (let count = 0; count < names.size; ) {
     count = names.size
     for (const [name, table, trigger] of dependencies) {
-      if (!names.has(lowerCase(name))) continue
+      if (!names.has(lowerCase(name)) && !namesWithQuotes.test(String(name))) continue
       if (trigger === null) names.add(lowerCase(table))
       else for (const next of namesIn(String(trigger))) names.add(next)
     }
   }
   const mayChange = (table: string): boolean =>
-    names.has(table) || hiddenNames.test(table) || names.has(shadowName.exec(table)?.[1] ?? table)
+    names.has(table) ||
+    namesWithQuotes.test(table) ||
+    internalNames.test(table) ||
+    names.has(shadowName.exec(table)?.[1] ?? table)
   const children = new Set<unknown>()
   for (const [table, definition] of connection.own(tablesQuery).all()) {
     if (parentsIn(String(definition)).some(mayChange)) children.add(table)

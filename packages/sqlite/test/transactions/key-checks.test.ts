@@ -72,3 +72,19 @@ test.each([
   const migration = `PRAGMA foreign_keys = OFF; ${script}`
   await expect(copy.propose(['migrate', 2, migration])).rejects.toThrow(broken)
 })
+
+test.each([
+  [
+    `CREATE TABLE "a""b" (id);
+    CREATE TRIGGER clear AFTER INSERT ON "a""b" BEGIN DELETE FROM parents; END`,
+    'INSERT INTO "a""b" VALUES (1)',
+  ],
+  ['DROP INDEX by_name; CREATE UNIQUE INDEX "a""b" ON parents (name)', 'DROP INDEX "a""b"'],
+])('a name with a quote hides no broken key: %#', async (definitions, sql) => {
+  const tables = `CREATE TABLE parents (name); CREATE UNIQUE INDEX by_name ON parents (name);
+    CREATE TABLE children (parent REFERENCES parents (name));
+    INSERT INTO parents VALUES ('ada'); INSERT INTO children VALUES ('ada')`
+  const copy = new SimulatedCopy({ migrations: [`${tables}; ${definitions}`] })
+  await copy.db.ready()
+  await expect(runWithoutKeys(copy, [sql])).rejects.toThrow('breaks a foreign key of children')
+})
