@@ -71,7 +71,7 @@ export class MigrationScope {
         await migration[onFailure]().catch(() => {})
         throw error
       }
-      await migration.commit().catch((error) => {
+      await migration.finish().catch((error) => {
         throw this.#toOrmError(error, 'COMMIT')
       })
       return result
@@ -88,13 +88,41 @@ export class Migration implements OrmTransaction {
   /** The savepoints of the ORM's open transactions, oldest first. */
   #savepoints: string[] = []
   #savepointCount = 0
+  /** The savepoints that are followed by writes from outside their own transaction. */
+  readonly #sharedSavepoints = new Set<string>()
+  /** Whether a rollback of one transaction has undone the writes of another caller. */
+  #hasLostWrites = false
 
   constructor(transaction: OpenTransaction) {
     this.#transaction = transaction
   }
 
   table(sql: string, params?: Params): Promise<Table> {
+    return this.#run(null, sql, params)
+  }
+
+  /** Runs a statement of the transaction with this savepoint, or of none. */
+  #run(savepoint: string | null, sql: string, params?: Params): Promise<Table> {
+    if (savepoint !== null && /^\s*rollback\b/i.test(sql)) this.#noteRollback(savepoint)
+    if (!/^\s*(select|pragma)\b/i.test(sql)) {
+      for (const other of this.#savepoints) {
+        if (other !== savepoint) this.#sharedSavepoints.add(other)
+      }
+    }
     return this.#transaction.table(sql, params)
+  }
+
+  #noteRollback(savepoint: string): void {
+    if (this.#sharedSavepoints.has(savepoint)) this.#hasLostWrites = true
+  }
+
+  /** Commits a migration that has succeeded, unless it lacks writes that were reported as done. */
+  async finish(): Promise<void> {
+    if (!this.#hasLostWrites) return await this.commit()
+    await this.rollback()
+    const problem = 'the rollback of one of its transactions has undone concurrent writes'
+    const remedy = 'await each transaction, such as a save, before the next write'
+    throw refusal('this migration', `${problem}, so nothing was changed: ${remedy}`)
   }
 
   async commit(): Promise<void> {
@@ -118,7 +146,7 @@ export class Migration implements OrmTransaction {
     return {
       table: async (sql, params) => {
         checkOpen()
-        return await this.table(sql, params)
+        return await this.#run(name, sql, params)
       },
       commit: async () => {
         checkOpen()
@@ -138,6 +166,7 @@ export class Migration implements OrmTransaction {
   async #rollBackTo(name: string): Promise<void> {
     const position = this.#savepoints.indexOf(name)
     if (position === -1) return
+    this.#noteRollback(name)
     // The rollback also undoes the transactions that have begun later, so these must not commit.
     this.#savepoints.length = position
     const steps = [`ROLLBACK TO ${name}`, `RELEASE ${name}`]
