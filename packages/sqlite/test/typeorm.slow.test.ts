@@ -172,6 +172,12 @@ describe.each([
     expect(await source.query('SELECT * FROM seen')).toEqual([])
   })
 
+  test('a query runner runs concurrent statements in the order of their calls', async () => {
+    const runner = (await open(new Copy({ migrations: [shop] }).db)).createQueryRunner()
+    const [, rows] = await Promise.all([multiply(runner), runner.query('SELECT * FROM prices')])
+    expect(rows).toEqual([{ amount: 500 }])
+  })
+
   test('binds numbers as the chosen driver does, with nativeValues', async () => {
     const source = await open(new Copy().db, {}, { nativeValues: true })
     const rows = await source.query('SELECT typeof(?) AS a, typeof(?) AS b', [2, 2 ** 40])

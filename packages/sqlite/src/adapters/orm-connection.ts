@@ -13,18 +13,25 @@ import {
   transactionControl,
 } from './session.ts'
 
+interface ConnectionSettings {
+  /** After a rollback, the connection refuses statements until this function has resolved. */
+  readonly afterRollback?: () => Promise<void>
+  /** Runs concurrent statements one after the other, even outside of a transaction. */
+  readonly keepsOrder?: boolean
+}
+
 /** Runs statements in its own transaction, or else in the caller's migration, or one by one. */
 export class OrmConnection {
   readonly #session: Session
   readonly #migrations: MigrationScope
-  readonly #afterRollback: (() => Promise<void>) | undefined
+  readonly #settings: ConnectionSettings
   #transaction: Promise<OrmTransaction> | null = null
+  #lastStatement: Promise<unknown> = Promise.resolve()
 
-  /** After a rollback, the connection refuses statements until `afterRollback` has resolved. */
-  constructor(session: Session, migrations: MigrationScope, afterRollback?: () => Promise<void>) {
+  constructor(session: Session, migrations: MigrationScope, settings: ConnectionSettings = {}) {
     this.#session = session
     this.#migrations = migrations
-    this.#afterRollback = afterRollback
+    this.#settings = settings
   }
 
   get inTransaction(): boolean {
@@ -41,7 +48,16 @@ export class OrmConnection {
     const transaction = this.#transaction ? await this.#transaction : this.#migrations.current
     // A transaction handles the pragma itself, but later statements expect the keys to be on too.
     if (transaction && parseForeignKeys(sql) === 'on') this.#session.foreignKeys = true
-    return withoutOwnTables(sql, await (transaction ?? this.#session).table(sql, params))
+    const table = await (transaction?.table(sql, params) ?? this.#runAlone(sql, params))
+    return withoutOwnTables(sql, table)
+  }
+
+  #runAlone(sql: string, params?: Params): Promise<Table> {
+    const run = () => this.#session.table(sql, params)
+    if (!this.#settings.keepsOrder) return run()
+    const table = this.#lastStatement.then(run)
+    this.#lastStatement = table.catch(() => {})
+    return table
   }
 
   async begin(): Promise<void> {
@@ -65,7 +81,7 @@ export class OrmConnection {
     const transaction = await this.#transaction?.catch(() => null)
     if (!transaction) return
     await transaction.rollback()
-    await this.#afterRollback?.()
+    await this.#settings.afterRollback?.()
     this.#transaction = null
   }
 

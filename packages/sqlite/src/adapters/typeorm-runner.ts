@@ -59,11 +59,15 @@ export interface RunnerContext {
 /** Extends the runner of TypeORM's own SQLite driver. */
 export function runnerClass(Base: RunnerClass, context: RunnerContext): RunnerClass {
   const { session, migrations } = context
-  // TypeORM releases a runner some microtasks after the rollback. The pause covers that gap.
-  const pause = () => sleep(session.clock, 0)
+  const settings = {
+    // TypeORM releases a runner some microtasks after the rollback. The pause covers that gap.
+    afterRollback: () => sleep(session.clock, 0),
+    // Calls such as `createIndices` read and change the schema concurrently.
+    keepsOrder: true,
+  }
   return class KontikiQueryRunner extends Base {
     readonly #session = session.acquire()
-    readonly #connection = new OrmConnection(this.#session, migrations, pause)
+    readonly #connection = new OrmConnection(this.#session, migrations, settings)
     #hasRolledBack = false
 
     async query(sql: string, params?: unknown, isStructured = false): Promise<unknown> {
