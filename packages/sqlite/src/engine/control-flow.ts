@@ -13,7 +13,7 @@ const branches = setOf(`Once If IfNot IsNull NotNull IsType IfNullRow Eq Ne Lt L
   SorterSort Next Prev SorterNext RowSetRead FkIfZero Program`)
 
 const writersOfP1 = setOf(`AggFinal SoftNull AddImm Cast IfPos IfNotZero DecrJumpZero MemMax CollSeq
-  RealAffinity RowSetAdd Gosub Yield InitCoroutine`)
+  RowSetAdd Gosub Yield InitCoroutine`)
 const writersOfP2 = setOf(`Integer Int64 Real String8 Blob Variable SCopy IntCopy Rowid IdxRowid
   Sequence NewRowid RowData SorterData Not BitNot IsTrue ZeroOrNull OffsetLimit`)
 const writersOfP3 = setOf(`Column MakeRecord Function PureFunc AggStep RowSetRead IfNullRow Add
@@ -22,8 +22,8 @@ const writersOfP3 = setOf(`Column MakeRecord Function PureFunc AggStep RowSetRea
 /** The other instructions whose effects on registers and paths this file knows. */
 const others = setOf(`Init Goto Jump Return EndCoroutine Halt HaltIfNull Null BeginSubrtn Copy Move
   Noop Explain Transaction TableLock OpenRead OpenWrite OpenEphemeral OpenPseudo SorterOpen Close
-  Affinity TypeCheck ClrSubtype Compare DeferredSeek FinishSeek NullRow SeekHit Insert IdxInsert
-  SorterInsert Delete IdxDelete ResultRow FkCounter FkCheck CursorLock CursorUnlock`)
+  Affinity RealAffinity TypeCheck ClrSubtype Compare DeferredSeek FinishSeek NullRow SeekHit Insert
+  IdxInsert SorterInsert Delete IdxDelete ResultRow FkCounter FkCheck CursorLock CursorUnlock`)
 
 const knownSets = [branches, writersOfP1, writersOfP2, writersOfP3, others]
 

@@ -168,6 +168,7 @@ class Probe {
   #valuesOf(source: Source): readonly SqlValue[] {
     if (source.kind === 'parameter') return [this.#values[source.position] ?? null]
     if (source.kind === 'constant') return [source.value]
+    if (source.kind === 'real') return this.#valuesOf(source.of).map(toReal)
     const { table } = source.search
     const { rowids } = this.#measure(source.search)
     if (source.kind === 'rowid') return rowids
@@ -209,6 +210,13 @@ class Probe {
       prepared.release(values)
     }
   }
+}
+
+function toReal(value: SqlValue): SqlValue {
+  if (typeof value === 'number' || typeof value === 'bigint') return Number(value)
+  // SQLite has its own rules for reading a number from text.
+  if (value !== null) throw tooMuch
+  return null
 }
 
 function sum(numbers: readonly number[]): number {

@@ -10,6 +10,8 @@ import type { SqlValue } from './values.ts'
 export type Source =
   | { readonly kind: 'parameter'; readonly position: number }
   | { readonly kind: 'constant'; readonly value: SqlValue }
+  /** `CAST(… AS REAL)`, with which an adapter binds a number as its usual driver does. */
+  | { readonly kind: 'real'; readonly of: Source }
   | { readonly kind: 'rowid'; readonly search: Search }
   /** `position` counts the fields of the table or index that has this root page. */
   | {
@@ -37,8 +39,10 @@ export const rowidSeeks: RegExp = /^(SeekRowid|NotExists)$/
 export const indexSeeks: RegExp = /^Seek(GE|GT|LE|LT)$/
 const otherMoves = /^(Rewind|Last|Found|NotFound|NoConflict|IfNoHope|NullRow)$/
 const rangeEnds = /^Idx(GE|GT|LE|LT)$/
-const keyLoads = /^(Variable|Integer|Int64|Real|String8|Null|S?Copy|Column|Rowid|IsNull|Affinity)$/
+const keyLoads =
+  /^(Variable|Integer|Int64|Real|String8|Null|S?Copy|Column|Rowid|Cast|IsNull|Affinity)$/
 
+const realAffinity = 'E'.charCodeAt(0)
 const depthMax = 20
 const walksMax = 5000
 
@@ -145,6 +149,9 @@ export class Searches {
       case 'SCopy':
       case 'IntCopy':
         return this.#sourcesOf(writer, p1 + register - p2, depth)
+      case 'Cast':
+        if (p2 !== realAffinity) throw unknownCode
+        return this.#sourcesOf(writer, p1, depth).map((of) => ({ kind: 'real', of }))
       case 'RowSetRead':
         return this.#all('RowSetAdd', p1).flatMap((add) => this.#sourcesOf(add, add.p2, depth))
       case 'Column':

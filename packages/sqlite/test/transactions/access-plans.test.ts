@@ -65,6 +65,8 @@ test.each<[string, unknown[], unknown[]]>([
   ['SELECT id FROM posts WHERE author IN (1, ?, 2)', [0], ['4']],
   ['SELECT author, count(*) FROM posts WHERE author IN (?, ?) GROUP BY author', [1, 2], [1, 4]],
   [commentsOfUser, [1], [2]],
+  ['SELECT id FROM posts WHERE author IN (+CAST(? AS REAL), +CAST(? AS REAL))', [1, 2], [1, 4]],
+  ['SELECT id FROM posts WHERE author = +CAST(? AS REAL)', [1], ['4 posts']],
   ['SELECT * FROM users u JOIN posts p ON p.author = u.id WHERE email = ?', ['ada'], ['dan']],
   ['SELECT * FROM users u JOIN posts p ON p.editor IS u.email WHERE u.id = ?', [1], [3]],
   [
@@ -93,6 +95,26 @@ test.each([
   ['INSERT INTO albums VALUES (?) RETURNING name'],
 ])('%s is always quick', (sql) => {
   expect(open().write(sql)).toMatchObject({ isQuick: true, cost: { scans: false } })
+})
+
+test.each([
+  `SELECT DISTINCT l.rank, t.* FROM tags t LEFT JOIN links l ON t.id = l.tag
+    WHERE l.post IN (#) ORDER BY l.rank`,
+  'SELECT tag FROM links WHERE post = # AND id > # AND 1 = # ORDER BY id LIMIT #',
+  'SELECT max(rank) FROM links WHERE post = #',
+  'INSERT INTO links (post, tag) VALUES (#, #) ON CONFLICT (post, tag) DO UPDATE SET rank = 1',
+  'DELETE FROM links WHERE post = # AND tag NOT IN (#, #)',
+  'DELETE FROM posts WHERE id = #',
+])('with a table of links and REAL parameters, %s is quick', (shape) => {
+  const setUp = `CREATE TABLE tags (id INTEGER PRIMARY KEY AUTOINCREMENT, name);
+    CREATE TABLE links (id INTEGER PRIMARY KEY AUTOINCREMENT, rank FLOAT,
+      post INTEGER REFERENCES posts ON DELETE CASCADE, tag INTEGER REFERENCES tags);
+    CREATE UNIQUE INDEX by_both ON links (post, tag); CREATE INDEX by_tag ON links (tag);
+    CREATE INDEX links_by_post ON links (post);
+    INSERT INTO tags (name) ${numbers(200)} SELECT i FROM n;
+    INSERT INTO links (post, tag) SELECT id, id FROM tags`
+  const params = [...shape.matchAll(/#/g)].map(() => 1)
+  expect(isQuick(shape.replaceAll('#', '(+CAST(? AS REAL))'), params, setUp)).toBe(true)
 })
 
 test('null finds no rows with `=`, and has no children', () => {
@@ -124,7 +146,8 @@ test.each<[string, string, unknown[], string?]>([
     'a trigger in its cascade',
     removeUser,
     [1],
-    `CREATE TRIGGER t AFTER DELETE ON comments BEGIN UPDATE posts SET body = 1 WHERE author = 4; END`,
+    `CREATE TRIGGER t AFTER DELETE ON comments
+      BEGIN UPDATE posts SET body = 1 WHERE author = 4; END`,
   ],
   ['a replaced parent', 'REPLACE INTO users (id) VALUES (?)', [4]],
   [
