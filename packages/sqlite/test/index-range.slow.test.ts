@@ -1,4 +1,4 @@
-/** Which statements with a loop over an index run on the event loop, and which in a helper process. */
+/** Which statements with a loop over an index run on the event loop, and which in a helper. */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
@@ -73,8 +73,8 @@ test.each<[string, string, unknown[], string?]>([
   ['a second loop', `${remove} customer = ? AND note = (SELECT max(note) FROM orders)`, [1]],
   [
     'a loop inside another',
-    `UPDATE orders SET note = (SELECT count(*) FROM orders o WHERE customer = ?1 AND o.id < orders.id)
-      WHERE customer = ?1`,
+    `UPDATE orders SET note =
+      (SELECT count(*) FROM orders o WHERE customer = ?1 AND o.id < orders.id) WHERE customer = ?1`,
     [1],
   ],
   [

@@ -176,7 +176,8 @@ test('a scan and a join without an index go to helpers', async () => {
     scan: () => db.all('SELECT * FROM User WHERE visits = 1'),
     join: () =>
       db.run(
-        'UPDATE User SET visits = (SELECT count(*) FROM Post WHERE Post.id + 0 = User.id) WHERE id < 3',
+        `UPDATE User SET visits = (SELECT count(*) FROM Post WHERE Post.id + 0 = User.id)
+          WHERE id < 3`,
       ),
   }))
   expect(Object.keys(counts)).toEqual(['scan', 'join'])

@@ -61,8 +61,8 @@ export class Estimator {
   }
 
   /**
-   * An estimate assumes that a search finds every row, so in a large database it would cause a trial.
-   * A server then counts the rows. If they grow meanwhile, the estimate still bounds the time.
+   * An estimate assumes that a search finds every row. Before that causes a trial, a server counts
+   * the rows. If they grow meanwhile, the estimate still bounds the time.
    */
   #measureIfLong(
     estimate: Estimate,

@@ -1,8 +1,8 @@
 /**
  * Describes a statement that reaches its rows only through indexes, as with `WHERE customer = ?`, a
- * join or a cascade. If `plan-probe.ts` finds few rows there, it runs on the event loop. In a helper
- * process, a write would hold up all later entries for two process switches, and would empty the
- * page cache of the server's connection.
+ * join or a cascade. If `plan-probe.ts` finds few rows there, it runs on the event loop. In a
+ * helper process, a write would hold up all later entries for two process switches, and would
+ * empty the page cache of the server's connection.
  *
  * This only decides where a statement runs and whether it is tried, so servers may disagree.
  */

@@ -19,7 +19,7 @@ export class Loops {
   readonly #flow: ControlFlow
   readonly #searches: Searches
   readonly #onceBlocks: readonly Instruction[]
-  /** Null while a loop is being read, since a recursion inserts into its own intermediate result. */
+  /** Null while a loop is being read, since a recursion inserts into its own result. */
   readonly #byEnd = new Map<Instruction, Loop | null>()
 
   constructor(flow: ControlFlow, searches: Searches) {

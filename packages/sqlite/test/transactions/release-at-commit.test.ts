@@ -63,7 +63,7 @@ test("another transaction's commit does not release the lock", async () => {
   expect(await next).toEqual({ texts: 'first,holder' })
 })
 
-test('no transaction reads the rows of a commit that a deposed leader could not finish', async () => {
+test('no transaction reads the unfinished commit of a deposed leader', async () => {
   const { cluster, leader, follower } = await openMembers({ migrations: ['CREATE TABLE t (text)'] })
   await using _ = cluster
   const seen: unknown[] = []
