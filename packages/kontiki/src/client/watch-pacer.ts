@@ -11,6 +11,9 @@ import { Alarm, type TimerWheel } from './timer-wheel.ts'
 const watchesPerInterval = 256
 const intervalMs: Milliseconds = 8
 
+/** The timer of a busy process fires late. It then makes up for this many missed intervals. */
+const intervalsAtOnceMax = 32
+
 interface WatchPacerParts {
   readonly clock: Clock
   readonly wheel: TimerWheel
@@ -21,7 +24,7 @@ interface WatchPacerParts {
 export class WatchPacer {
   readonly waiting: OperationList = new OperationList()
   readonly #parts: WatchPacerParts
-  readonly #alarm = new Alarm(() => this.#release())
+  readonly #alarm = new Alarm(() => this.#release(true))
   #intervalEnd: Milliseconds = Number.NEGATIVE_INFINITY
   #left = 0
 
@@ -31,16 +34,17 @@ export class WatchPacer {
 
   add(watch: ClientOperation): void {
     this.waiting.add(watch)
-    if (!this.#alarm.isSet) this.#release()
+    if (!this.#alarm.isSet) this.#release(false)
   }
 
-  #release(): void {
+  #release(isBacklogged: boolean): void {
     const { clock, wheel, route } = this.#parts
     const now = clock.now()
     if (now >= this.#intervalEnd) {
+      const missed = isBacklogged ? Math.floor((now - this.#intervalEnd) / intervalMs) : 0
+      this.#left = watchesPerInterval * Math.min(1 + missed, intervalsAtOnceMax)
       // The wheel fires at multiples of its precision, so other ends would waste half the time.
       this.#intervalEnd = (Math.floor(now / intervalMs) + 1) * intervalMs
-      this.#left = watchesPerInterval
     }
     for (let next = this.waiting.first; next !== null; next = this.waiting.first) {
       if (this.#left === 0) {

@@ -77,6 +77,15 @@ test('a burst of watches is sent gradually, and an urgent one goes ahead', () =>
   expect(received().findIndex(({ isUrgent }) => isUrgent)).toBe(256)
 })
 
+test('a busy process sends as many watches as an idle one', () => {
+  const { world, watch, received } = setUp()
+  for (let left = 5000; left > 0; left--) watch()
+  // The event loop is blocked for 20 intervals.
+  world.now += 160
+  world.run(4)
+  expect(received()).toHaveLength(5000)
+})
+
 test('closing ends the watches that have not been sent', () => {
   const { client, watch, outcomes } = setUp()
   for (let left = 300; left > 0; left--) watch()
