@@ -41,7 +41,11 @@ test('dropping a column checks only that table and its children', async () => {
   ) {
     const prepared = own.call(this, sql)
     if (!sql.includes('foreign_key_check')) return prepared
-    return { ...prepared, get: (table) => void checked.push(table) ?? prepared.get(table) }
+    const get: typeof prepared.get = (table) => {
+      checked.push(table)
+      return prepared.get(table)
+    }
+    return { ...prepared, get }
   })
   await runWithoutKeys(copy, [
     'CREATE TABLE rebuilt (id INTEGER PRIMARY KEY, author REFERENCES users)',
