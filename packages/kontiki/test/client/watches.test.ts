@@ -70,27 +70,60 @@ test('watches do not count towards outstandingMax', () => {
 
 test('a burst of watches is sent gradually, and an urgent one goes ahead', () => {
   const { world, watch, received } = setUp()
-  for (let left = 2000; left > 0; left--) watch()
+  for (let left = 5000; left > 0; left--) watch()
   watch({ isUrgent: true })
-  world.run(100)
-  expect(received()).toHaveLength(2001)
-  expect(received().findIndex(({ isUrgent }) => isUrgent)).toBe(256)
+  world.run(200)
+  expect(received()).toHaveLength(5001)
+  expect(received().findIndex(({ isUrgent }) => isUrgent)).toBe(1024)
 })
 
-test('a busy process sends as many watches as an idle one', () => {
-  const { world, watch, received } = setUp()
+test('a server that reads slowly gets no further watches, unless its answers are lost', () => {
+  const { world, cluster, watch, received } = setUp()
+  for (const server of cluster.servers) server.handle = () => {}
   for (let left = 5000; left > 0; left--) watch()
-  // The event loop is blocked for 20 intervals.
-  world.now += 160
-  world.run(4)
-  expect(received()).toHaveLength(5000)
+  world.run(900)
+  expect(received()).toHaveLength(1024)
+  world.run(200)
+  expect(received()).toHaveLength(2048)
+})
+
+test('the watches of a killed server move without waiting for its answers', () => {
+  const { world, cluster, watch, received } = setUp()
+  for (let left = 3000; left > 0; left--) watch()
+  world.run(200)
+  const first = cluster.servers.find((server) => received([server]).length > 0) as FakeServer
+  first.crash()
+  world.run(500)
+  expect(received(cluster.servers.filter((server) => server !== first))).toHaveLength(3000)
+})
+
+test('a move is paced too, begins with the newest watches, and lets a new one pass', () => {
+  const { world, cluster, client, watch, received } = setUp()
+  for (let left = 5000; left > 0; left--) watch()
+  const send = (marker: number) => {
+    client.core.call('watch', { query: Uint8Array.of(marker) }, { timeoutMs: Infinity }, () => {})
+  }
+  send(2)
+  world.run(200)
+  const first = cluster.servers.find((server) => received([server]).length > 0) as FakeServer
+  const others = cluster.servers.filter((server) => server !== first)
+  for (const server of others) server.handle = () => {}
+  first.crash()
+  world.run(500)
+  const markers = () => received(others).map(({ query }) => query[0])
+  expect(markers().length).toBeLessThanOrEqual(1024)
+  expect(markers()[0]).toBe(2)
+  send(3)
+  world.run(2000)
+  expect(markers()).toContain(3)
+  expect(markers().length).toBeLessThan(4000)
 })
 
 test('closing ends the watches that have not been sent', () => {
   const { client, watch, outcomes } = setUp()
-  for (let left = 300; left > 0; left--) watch()
+  for (let left = 1100; left > 0; left--) watch()
   client.core.close()
-  expect(outcomes).toEqual(Array(300).fill('CLOSED'))
+  expect(outcomes).toEqual(Array(1100).fill('CLOSED'))
 })
 
 test('a final refusal ends a watch, and that of an earlier release delays it', () => {
