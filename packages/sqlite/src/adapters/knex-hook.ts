@@ -3,18 +3,7 @@ import { parseForeignKeys } from '../client/foreign-keys.ts'
 import { refusal } from '../engine/errors.ts'
 import { statementsOf } from '../engine/sql-text.ts'
 import type { Params } from '../engine/values.ts'
-import type { Session } from './session.ts'
-
-/** Matches tuning pragmas, which are ignored: each member tunes its own file. */
-const tuningPragmas = new RegExp(
-  `^pragma\\s+(main\\.)?(${[
-    'busy_timeout|cache_size|journal_mode|journal_size_limit|mmap_size|optimize',
-    'synchronous|temp_store|wal_autocheckpoint',
-    'analysis_limit|auto_vacuum|cache_spill|(checkpoint_)?fullfsync|incremental_vacuum',
-    'locking_mode|page_size|soft_heap_limit|threads|wal_checkpoint',
-  ].join('|')})\\b`,
-  'i',
-)
+import { type Session, tuningPragmas } from './session.ts'
 
 export class HookConnection {
   /** The ORM's shared session during `afterCreate`; later a new one at each pool checkout. */
