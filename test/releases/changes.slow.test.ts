@@ -249,7 +249,11 @@ test('a large result is committed only when no member of 0.6.0 is left', async (
   await expectOnAll('SELECT count(*) FROM orders', [[0]])
   await restart('c', current)
   expect(await read(false)).toBe(1)
-  expect(await read(true)).toBe(1)
+  // On a busy host, the leader can take a member for down. The manual then says to try again.
+  const unlessInactive = (error: current.SqlError) => {
+    return error.code === 'NOT_ACTIVE' ? null : error
+  }
+  expect(await waitFor('the first commit', () => read(true).catch(unlessInactive))).toBe(1)
   await waitFor('the activation', isActive)
   await expectOnAll('SELECT count(*) FROM orders', [[1]])
 })

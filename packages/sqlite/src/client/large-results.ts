@@ -72,13 +72,24 @@ function probe(): Command {
 
 const routesWithFeature = new WeakSet<Route>()
 
+/** A member that is busy, or has just started, can miss an activation. The caller has the lock. */
+const probesMax = 4
+const probePauseMs = 250
+
 /**
  * Activates the feature that the commit of a large result needs, or throws. The leader cannot look
  * into a commit in pieces, and a commit without the feature would fail as a mere conflict.
  */
 export async function requireLargeResults(route: Route, limits: OperationSettings): Promise<void> {
   if (routesWithFeature.has(route)) return
-  const response = await route.propose(encode(probe()), limits).catch(asNotApplied)
+  const deadline = startDeadline(route, limits)
+  const send = () => route.propose(encode(probe()), deadline.settings).catch(asNotApplied)
+  let response = await send()
+  for (let sent = 1; sent < probesMax && errorCodeOf(response) === 'CONFLICT'; sent++) {
+    if (deadline.leftMs <= 2 * probePauseMs) break
+    await deadline.pause(probePauseMs)
+    response = await send()
+  }
   if (errorCodeOf(response) === 'CONFLICT') {
     const problem = 'a transaction that writes cannot read more than 1 MiB in one query yet'
     const remedy = 'for the first one, all members must be up, and run Kontiki 0.7 or later'

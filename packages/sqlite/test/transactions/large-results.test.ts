@@ -104,6 +104,17 @@ test('without the feature, the commit is not sent', async () => {
   expect(await readAndWrite(copy.db)).toHaveLength(25)
 })
 
+test('the commit waits a moment for a member that has missed the first activation', async () => {
+  const copy = await open()
+  copy.features = copy.features.filter((name) => name !== revision4)
+  const tx = await copy.db.begin()
+  await tx.all(page)
+  await tx.run(note)
+  copy.route.runtime.after(300, () => copy.features.push(revision4))
+  await tx.commit()
+  expect(usesRevision4(copy)).toBe(true)
+})
+
 test.each([1, 25])('a change of row %i of a large result is a conflict', async (id) => {
   const copy = await open()
   const tx = await copy.db.begin()
