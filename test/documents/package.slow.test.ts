@@ -22,6 +22,7 @@ import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { provideDriver } from '../../scripts/sqlite/driver.ts'
+import { copyTarballs } from '../harness/packed-project.ts'
 import { Program } from '../harness/running.ts'
 import { freePorts } from '../harness/waiting.ts'
 import { readText, root } from '../tidy/tree.ts'
@@ -95,16 +96,10 @@ function link(names: readonly string[]): void {
 }
 
 /** Installs the tarballs as `npm install` would, without a registry. */
-beforeAll(() => {
+beforeAll(async () => {
   folder = mkdtempSync(join(tmpdir(), 'kontiki-package-'))
   modules = join(folder, 'user', 'node_modules')
-  const env = {
-    ...process.env,
-    npm_config_cache: join(folder, 'cache'),
-    npm_config_offline: 'true',
-  }
-  const pack = ['run', 'pack', '--', '--pack-destination', folder]
-  execFileSync('npm', pack, { cwd: root, env, stdio: 'pipe' })
+  await copyTarballs(folder)
   for (const name of published) {
     mkdirSync(join(modules, name), { recursive: true })
     const into = ['--strip-components', '1', '-C', join(modules, name)]
