@@ -3,13 +3,15 @@
  * come from installers/package.json, and are installed when they are missing.
  */
 import { execFile } from 'node:child_process'
-import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { delimiter, join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
+import { copyTarballs } from '../harness/packed-project.ts'
 import { Program } from '../harness/running.ts'
+import { sampleOf } from '../harness/sample.ts'
 import { readText, root } from '../tidy/tree.ts'
 
 const installers = join(import.meta.dirname, 'installers')
@@ -59,13 +61,13 @@ beforeAll(async () => {
   await run(root, 'git', ...git, 'add', '--all')
   await run(root, 'git', ...git, 'commit', '--no-verify', '--no-gpg-sign', '--message', 'Test')
   url = `git+${pathToFileURL(clone)}#${(await run(clone, 'git', 'rev-parse', 'HEAD')).trim()}`
-  await run(root, 'npm', 'run', 'pack', '--', '--pack-destination', folder)
-  packed = readdirSync(folder).flatMap((name) => (name.endsWith('.tgz') ? join(folder, name) : []))
+  packed = await copyTarballs(folder)
 }, timeoutMs)
 
 afterAll(() => rmSync(folder, { recursive: true, force: true }))
 
-test.each([
+const fromGit = sampleOf('the installer from a git URL', ['npm', 'pnpm', 'yarn'])
+const ways: [installer: string, source: string, args: () => string[]][] = [
   ['npm', 'packed files', () => ['install', ...packed]],
   ['pnpm', 'packed files', () => ['add', '--store-dir', join(folder, 'store'), ...packed]],
   ['yarn', 'packed files', () => ['add', '--cache-folder', join(folder, 'cache'), ...packed]],
@@ -76,7 +78,9 @@ test.each([
     () => ['add', '--store-dir', join(folder, 'store'), `--allow-build=kontiki@${url}`, url],
   ],
   ['yarn', 'a git URL', () => ['add', url]],
-])(
+]
+
+test.each(ways.filter(([name, source]) => source === 'packed files' || fromGit.includes(name)))(
   '%s installs from %s: the quick start and the demo run',
   async (installer, source, args) => {
     const project = join(folder, `${installer} ${source}`)

@@ -1,6 +1,7 @@
 /** Rolling deploys of `defineMachine` from the library of an earlier release, in one process. */
 import * as current from 'kontiki'
 import { describe, expect, onTestFinished, test } from 'vitest'
+import { sampleOfReleases } from '../harness/sample.ts'
 import { waitFor } from '../harness/waiting.ts'
 import { libraryVersions, loadRelease } from './libraries.ts'
 import type { Kontiki, Place } from './programs.ts'
@@ -53,7 +54,7 @@ async function open(
 }
 
 describe.each(
-  libraryVersions.flatMap(
+  sampleOfReleases('the further deploy of a state machine', libraryVersions).flatMap(
     (name) =>
       [
         [name, 'alone'],

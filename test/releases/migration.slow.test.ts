@@ -6,6 +6,7 @@ import { bytesCodec, connectStore, openClient, openStore } from 'kontiki'
 import { Random } from 'kontiki/internal/base/random.js'
 import { expect, onTestFinished, test } from 'vitest'
 import { type Program, Workplace } from '../harness/running.ts'
+import { commitSeed, wantsAllCases } from '../harness/sample.ts'
 import { waitFor } from '../harness/waiting.ts'
 import { type KeyRow, keysOf, type Place, type Recording } from './programs.ts'
 import { newPlaces, recordings, threeServers, unpack } from './recordings.ts'
@@ -32,17 +33,20 @@ function committed(keys: readonly KeyRow[]): KeyRow[] {
   return keys.filter(([key]) => key !== 'uncommitted')
 }
 
-/** Each round kills the migration twice. Ten kills are in the cluster of three. */
+const commit = commitSeed()
+const seeds = Array.from({ length: wantsAllCases ? 10 : 1 }, (_, round) => `${commit}-${round}`)
+
+/** Each round kills the migration twice. */
 const rounds = [
-  ...Array(10).fill('0.1.0: keyValueMachine, log only'),
-  ...Array(10).fill('0.1.0: keyValueMachine, snapshot and log'),
-  ...Array(5).fill('0.1.0: three servers'),
-].map((name: string, seed) => ({ name, seed }))
+  '0.1.0: keyValueMachine, log only',
+  '0.1.0: keyValueMachine, snapshot and log',
+  '0.1.0: three servers',
+].flatMap((name) => seeds.map((seed) => ({ name, seed })))
 
 test.each(rounds)('$name is killed at random moments (seed $seed)', async ({ name, seed }) => {
   const recording = recordings.get(name) as Recording
   const [workplace, places] = [newWorkplace(), await unpack(recording)]
-  const random = new Random(`migration ${seed}`)
+  const random = new Random(`${name} ${seed}`)
   const start = () => places.map((place) => serve(workplace, place))
   const count = join(places[0].dataDir, 'starts')
   const starts = () => (existsSync(count) ? readFileSync(count, 'utf8') : '')

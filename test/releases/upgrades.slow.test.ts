@@ -14,6 +14,7 @@ import { TcpDialer } from 'kontiki/internal/transport'
 import { requestOf } from 'kontiki/internal/wire'
 import { expect, onTestFinished, test } from 'vitest'
 import { type Program, runNode, Workplace } from '../harness/running.ts'
+import { sampleOfReleases } from '../harness/sample.ts'
 import { waitFor } from '../harness/waiting.ts'
 
 const scripts = join(import.meta.dirname, '../../scripts')
@@ -25,7 +26,12 @@ const { bundle, bundledReleases, readRelease } = (await import(join(scripts, 'bu
 
 const patient = { timeout: 600_000 }
 
-test.each(bundledReleases())('from %s and back, no write fails', patient, async (release) => {
+const newest = bundledReleases().at(-1)
+const starts = sampleOfReleases('the further rolling upgrade', bundledReleases()).map(
+  (release) => [release === newest ? `the newest release ${release}` : release, release] as const,
+)
+
+test.each(starts)('from %s and back, no write fails', patient, async (_, release) => {
   const command = [join(scripts, 'rolling-upgrade.mjs'), '--from', release, '--json']
   // The exit status also depends on the speed of the machine.
   const { stdout, stderr } = await runNode(command)

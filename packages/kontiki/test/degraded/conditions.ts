@@ -204,6 +204,16 @@ export const simulatedConditions = {
   },
 } satisfies Record<string, Condition<SimulatedService>>
 
+/** The conditions that the short forms of the table always run. */
+export const hardestConditions = [
+  'grown from one, and a voter is down',
+  'an old store got its database later, and a voter is down',
+  '85 % of the quota',
+  '100 % of the quota',
+  "the leader's disk is full",
+  'a full disk beside a dead member',
+] satisfies (keyof typeof simulatedConditions)[]
+
 async function redeploy(service: Service, isPrevious: boolean): Promise<void> {
   await service.stop('a')
   await service.start('a', { isPrevious })

@@ -1,11 +1,17 @@
 /**
- * The table with each member in a thread. A row keeps a whole core busy with its threads and helper
- * processes, so the rows run one at a time.
+ * The short form of the table, and one more row, with each member in a thread. A row keeps a whole
+ * core busy with its threads and helper processes, so the rows run one at a time.
  */
 import { beforeAll, test } from 'vitest'
 import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { sampleOf } from '../../../../test/harness/sample.ts'
 import { freePorts } from '../../../../test/harness/waiting.ts'
-import { type Condition, realConditions, simulatedConditions } from './conditions.ts'
+import {
+  type Condition,
+  hardestConditions,
+  realConditions,
+  simulatedConditions,
+} from './conditions.ts'
 import { runRow } from './table.ts'
 import { ThreadService } from './thread-service.ts'
 
@@ -47,10 +53,20 @@ const realSteps: Record<string, Partial<Row>> = {
 
 beforeAll(async () => void (await provideDriver()), 900_000)
 
-for (const [title, shared] of Object.entries({ ...simulatedConditions, ...realConditions })) {
-  const row = { ...(shared as Condition), ...realSteps[title] }
-  const atBothMoments = test.for(['before', 'after'] as const)
-  atBothMoments(`${title}, %s the first use`, { timeout: 400_000 }, async (moment, context) => {
-    await runRow(new ThreadService(await freePorts(4), context), row, moment)
+const rows = Object.entries({ ...simulatedConditions, ...realConditions }).flatMap(
+  ([title, shared]) =>
+    (['before', 'after'] as const).map((moment) => ({
+      name: `${title}, ${moment} the first use`,
+      condition: { ...(shared as Condition), ...realSteps[title] },
+      moment,
+    })),
+)
+const hardest = hardestConditions.map((title) => `${title}, before the first use`)
+const others = rows.map(({ name }) => name).filter((name) => !hardest.includes(name))
+const chosen = [...hardest, ...sampleOf('the further row with threads', others)]
+
+for (const { name, condition, moment } of rows.filter((row) => chosen.includes(row.name))) {
+  test(name, { timeout: 400_000 }, async (context) => {
+    await runRow(new ThreadService(await freePorts(4), context), condition, moment)
   })
 }
