@@ -6,6 +6,7 @@ import { AsyncLocalStorage } from 'node:async_hooks'
 import type { Database } from '../client/database.ts'
 import type { OpenTransaction } from '../client/transaction.ts'
 import { refusal } from '../engine/errors.ts'
+import { parseSavepoint } from '../engine/transaction-commands.ts'
 import type { Params, Table } from '../engine/values.ts'
 import { migrationSettings, type Session } from './session.ts'
 
@@ -68,7 +69,7 @@ export class MigrationScope {
         result = await this.#context.run(migration, work)
       } catch (error) {
         // The error of the migration explains more than a failed commit would.
-        await migration[onFailure]().catch(() => {})
+        await (onFailure === 'commit' ? migration.finish() : migration.rollback()).catch(() => {})
         throw error
       }
       await migration.finish().catch((error) => {
@@ -83,13 +84,33 @@ export class MigrationScope {
   }
 }
 
+/** A transaction of the ORM in a migration. */
+class Savepoint {
+  readonly name: string
+  /** The writes of other callers since this savepoint, which its rollback would undo. */
+  foreignWrites = 0
+  /** The value of `foreignWrites` at each savepoint that the ORM has set in this transaction. */
+  readonly #nested = new Map<string, number>()
+
+  constructor(name: string) {
+    this.name = name
+  }
+
+  /** Follows a statement of this transaction. Returns whether it undoes a foreign write. */
+  follow(sql: string): boolean {
+    const [, verb, name = ''] = /^(\w+).*? (".*)$/s.exec(parseSavepoint(sql) ?? '') ?? []
+    const before = this.#nested.get(name)
+    if (verb === 'savepoint') this.#nested.set(name, before ?? this.foreignWrites)
+    else this.#nested.delete(name)
+    return verb === 'rollback' && this.foreignWrites > (before ?? 0)
+  }
+}
+
 export class Migration implements OrmTransaction {
   readonly #transaction: OpenTransaction
-  /** The savepoints of the ORM's open transactions, oldest first. */
-  #savepoints: string[] = []
+  /** The ORM's open transactions, oldest first. */
+  #savepoints: Savepoint[] = []
   #savepointCount = 0
-  /** The savepoints that are followed by writes from outside their own transaction. */
-  readonly #sharedSavepoints = new Set<string>()
   /** Whether a rollback of one transaction has undone the writes of another caller. */
   #hasLostWrites = false
 
@@ -102,21 +123,17 @@ export class Migration implements OrmTransaction {
   }
 
   /** Runs a statement of the transaction with this savepoint, or of none. */
-  #run(savepoint: string | null, sql: string, params?: Params): Promise<Table> {
-    if (savepoint !== null && /^\s*rollback\b/i.test(sql)) this.#noteRollback(savepoint)
+  #run(savepoint: Savepoint | null, sql: string, params?: Params): Promise<Table> {
+    if (savepoint?.follow(sql)) this.#hasLostWrites = true
     if (!/^\s*(select|pragma)\b/i.test(sql)) {
       for (const other of this.#savepoints) {
-        if (other !== savepoint) this.#sharedSavepoints.add(other)
+        if (other !== savepoint) other.foreignWrites += 1
       }
     }
     return this.#transaction.table(sql, params)
   }
 
-  #noteRollback(savepoint: string): void {
-    if (this.#sharedSavepoints.has(savepoint)) this.#hasLostWrites = true
-  }
-
-  /** Commits a migration that has succeeded, unless it lacks writes that were reported as done. */
+  /** Commits the migration, unless it lacks writes that were reported as done. */
   async finish(): Promise<void> {
     if (!this.#hasLostWrites) return await this.commit()
     await this.rollback()
@@ -137,39 +154,39 @@ export class Migration implements OrmTransaction {
 
   /** Begins a transaction of the ORM, as a savepoint. */
   async begin(): Promise<OrmTransaction> {
-    const name = `kontiki_${++this.#savepointCount}`
-    this.#savepoints.push(name)
-    await this.#transaction.exec(`SAVEPOINT ${name}`)
+    const savepoint = new Savepoint(`kontiki_${++this.#savepointCount}`)
+    this.#savepoints.push(savepoint)
+    await this.#transaction.exec(`SAVEPOINT ${savepoint.name}`)
     const checkOpen = (): void => {
-      if (!this.#savepoints.includes(name)) throw transactionEndedError()
+      if (!this.#savepoints.includes(savepoint)) throw transactionEndedError()
     }
     return {
       table: async (sql, params) => {
         checkOpen()
-        return await this.#run(name, sql, params)
+        return await this.#run(savepoint, sql, params)
       },
       commit: async () => {
         checkOpen()
-        await this.#release(name)
+        await this.#release(savepoint)
       },
-      rollback: () => this.#rollBackTo(name),
+      rollback: () => this.#rollBackTo(savepoint),
     }
   }
 
-  async #release(name: string): Promise<void> {
-    const isNewest = this.#savepoints.at(-1) === name
-    this.#savepoints = this.#savepoints.filter((other) => other !== name)
+  async #release(savepoint: Savepoint): Promise<void> {
+    const isNewest = this.#savepoints.at(-1) === savepoint
+    this.#savepoints = this.#savepoints.filter((other) => other !== savepoint)
     // RELEASE would also end the savepoints of concurrent transactions that have begun later.
-    if (isNewest) await this.#transaction.exec(`RELEASE ${name}`)
+    if (isNewest) await this.#transaction.exec(`RELEASE ${savepoint.name}`)
   }
 
-  async #rollBackTo(name: string): Promise<void> {
-    const position = this.#savepoints.indexOf(name)
+  async #rollBackTo(savepoint: Savepoint): Promise<void> {
+    const position = this.#savepoints.indexOf(savepoint)
     if (position === -1) return
-    this.#noteRollback(name)
+    if (savepoint.foreignWrites > 0) this.#hasLostWrites = true
     // The rollback also undoes the transactions that have begun later, so these must not commit.
     this.#savepoints.length = position
-    const steps = [`ROLLBACK TO ${name}`, `RELEASE ${name}`]
+    const steps = [`ROLLBACK TO ${savepoint.name}`, `RELEASE ${savepoint.name}`]
     await Promise.all(steps.map((sql) => this.#transaction.exec(sql))).catch(() => this.rollback())
   }
 }
