@@ -178,6 +178,15 @@ describe.each([
     expect(rows).toEqual([{ amount: 500 }])
   })
 
+  test('a query runner begins a transaction after its earlier statements', async () => {
+    const { db } = new Copy({ migrations: ['CREATE TABLE t (x)'] })
+    const runner = (await open(db)).createQueryRunner()
+    const inserts = ['INSERT INTO t VALUES (1)', 'INSERT INTO t VALUES (2)']
+    const steps = [...inserts, 'BEGIN', 'UPDATE t SET x = x + 10', 'COMMIT']
+    await Promise.all(steps.map((sql) => runner.query(sql)))
+    expect(await db.all('SELECT x FROM t')).toEqual([{ x: 11 }, { x: 12 }])
+  })
+
   test('binds numbers as the chosen driver does, with nativeValues', async () => {
     const source = await open(new Copy().db, {}, { nativeValues: true })
     const rows = await source.query('SELECT typeof(?) AS a, typeof(?) AS b', [2, 2 ** 40])

@@ -62,7 +62,8 @@ export class OrmConnection {
 
   async begin(): Promise<void> {
     if (this.#transaction !== null) throw alreadyOpenError()
-    this.#transaction = (this.#migrations.current ?? this.#session).begin()
+    const owner = this.#migrations.current ?? this.#session
+    this.#transaction = this.#lastStatement.then(() => owner.begin())
     await this.#transaction.catch((error) => {
       this.#transaction = null
       throw error
