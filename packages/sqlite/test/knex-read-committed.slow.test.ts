@@ -207,3 +207,12 @@ test('without the setting, forUpdate leaves the SQL unchanged', () => {
 test('the setting must be a boolean', () => {
   expect(() => knexConfig(db, knex, { readCommitted: 'yes' as never })).toThrow('readCommitted')
 })
+
+test('a remote client reads more than 1 MiB, as it does without the setting', async () => {
+  await db.run(`WITH n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 25)
+    INSERT INTO tags SELECT hex(zeroblob(30000)) FROM n`)
+  const pages = await open(members.connect()).transaction((tx: Untyped) =>
+    Promise.all([tx('tags'), tx('tags')]),
+  )
+  expect(pages.map((rows: unknown[]) => rows.length)).toEqual([25, 25])
+})

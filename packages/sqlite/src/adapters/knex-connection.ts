@@ -2,7 +2,7 @@
 import type { OperationSettings } from 'kontiki'
 import { parseForeignKeys } from '../client/foreign-keys.ts'
 import type { OpenTransaction, TransactionSettings } from '../client/transaction.ts'
-import { refusal } from '../engine/errors.ts'
+import { refusal, SqlError } from '../engine/errors.ts'
 import { isRead } from '../engine/sql-text.ts'
 import { parseSavepoint } from '../engine/transaction-commands.ts'
 import type { Params, Table } from '../engine/values.ts'
@@ -128,9 +128,15 @@ export class Connection extends HookConnection {
     this.#earlyQueries.add(query)
     try {
       return await query
+    } catch (error) {
+      const isTooLarge = error instanceof SqlError && error.code === 'TOO_LARGE'
+      if (!isTooLarge || this.#state === 'idle') throw error
     } finally {
       this.#earlyQueries.delete(query)
     }
+    // A remote client can fetch a large result only under the write lock.
+    this.#earlyLimits = null
+    return await this.execute(sql, params)
   }
 
   async #begin(settings: TransactionSettings): Promise<OpenTransaction> {
