@@ -29,7 +29,7 @@ beforeAll(async () => {
   }
   const instance = readText('test/documents/adapters/instance.mts')
   writeFileSync(join(project, 'instance.mjs'), transformSync('instance.mts', instance).code)
-})
+}, 600_000)
 afterAll(() => rmSync(project, { recursive: true, force: true, maxRetries: 5 }))
 
 function startNode(...args: string[]): Program {

@@ -27,7 +27,7 @@ beforeAll(async () => {
   const workplace = new Workplace()
   kontiki = await installPackage(workplace.folder)
   return () => workplace.remove()
-})
+}, 600_000)
 
 /** Under `--watch`, the program is a child of the process that the shell has started. */
 function withWatch(page: string): string {
