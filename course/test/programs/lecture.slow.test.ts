@@ -3,7 +3,7 @@
  * answer, and the code that they name exists.
  */
 import { readFileSync } from 'node:fs'
-import { describe, expect, test } from 'vitest'
+import { beforeAll, describe, expect, test } from 'vitest'
 import { runNode } from '../../../test/harness/running.ts'
 
 function read(path: string): string {
@@ -22,6 +22,12 @@ function commandsIn(text: string): string[][] {
 const lecture = read('course/lecture.md')
 const experiments = commandsIn(lecture)
 
+let listed: { name: string; trials: number | null }[] = []
+
+beforeAll(async () => {
+  listed = JSON.parse((await runNode(['bin/kontiki.js', 'experiment', 'list', '--json'])).stdout)
+})
+
 describe('course/lecture.md', () => {
   test('answers ten questions, each with a command and a link to the page', () => {
     const sections = lecture.split(/^## /m).slice(1)
@@ -36,9 +42,8 @@ describe('course/lecture.md', () => {
     }
   })
 
-  test('names every experiment except that of course/alpo.md', async () => {
-    const { stdout } = await runNode(['bin/kontiki.js', 'experiment', 'list', '--json'])
-    const names = (JSON.parse(stdout) as { name: string }[]).map(({ name }) => name)
+  test('names every experiment except that of course/alpo.md', () => {
+    const names = listed.map(({ name }) => name)
     const named = new Set(experiments.map((words) => words[2]))
     expect(names.filter((name) => !named.has(name))).toEqual(['alpo-vs-raft'])
   })
@@ -53,10 +58,7 @@ describe('course/lecture.md', () => {
 
 describe('the commands', () => {
   test.each(experiments)('%s %s %s', async (...words) => {
-    const { stdout: list } = await runNode(['bin/kontiki.js', 'experiment', 'list', '--json'])
-    const found = (JSON.parse(list) as { name: string; trials: number | null }[]).find(
-      ({ name }) => name === words[2],
-    )
+    const found = listed.find(({ name }) => name === words[2])
     // A few trials show that the command is correct. The results are tested with the experiments.
     const few = found?.trials == null ? [] : ['--trials', '2', '--no-plot']
     const { status, stdout, stderr } = await runNode([...words, ...few])

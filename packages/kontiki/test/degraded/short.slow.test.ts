@@ -5,4 +5,4 @@ import { testTable } from './table.ts'
 
 const rows = hardestConditions.map((title) => [title, simulatedConditions[title]])
 
-testTable(SimulatedService.create, Object.fromEntries(rows), ['before'])
+testTable(SimulatedService.create, Object.fromEntries(rows), () => ['before'])

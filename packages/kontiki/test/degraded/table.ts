@@ -67,12 +67,12 @@ function describeError(error: Error & { code?: string }): string {
 export function testTable<Kind extends Service>(
   create: () => Promise<Kind>,
   conditions: Readonly<Record<string, Condition<Kind>>>,
-  moments: readonly Moment[] = ['before', 'after'],
+  momentsOf: (title: string) => readonly Moment[] = () => ['before', 'after'],
 ): void {
   const total = { cells: 0, failed: 0, lines: [] as string[] }
   beforeAll(async () => void (await provideDriver()), 900_000)
   for (const [title, condition] of Object.entries(conditions)) {
-    test.for(moments)(`${title}, %s the first use`, async (moment) => {
+    test.for(momentsOf(title))(`${title}, %s the first use`, async (moment) => {
       const { cells, failures } = await runRow(await create(), condition, moment)
       total.cells += cells
       if (condition.excuses?.some(({ lacks }) => lacks === 'leader')) return

@@ -1,6 +1,6 @@
 /**
- * Seeds of the simulator: some fixed ones, so that a change of behaviour shows at its commit, and
- * some new ones. A failure prints its history and how to repeat it.
+ * Seeds of the simulator with particular settings. A failure prints its history and how to repeat
+ * it. The stages `seeds` and `more-seeds` of `.ci/run` have the seeds with the default settings.
  */
 import { describe, expect, test } from 'vitest'
 import {
@@ -13,22 +13,13 @@ import {
 
 const overrides: Overrides = { servers: null, foreign: null, safetyMs: 10_000, faults: null }
 
-function passes(seed: number, of: Overrides = overrides): RunResult {
+function passes(seed: number, of: Overrides): RunResult {
   const result = runSeed(seed, of)
   if (result.failure !== null) throw new Error(tellStory(result, null))
   return result
 }
 
 describe('seeds pass', () => {
-  test('five fixed ones', () => {
-    for (let seed = 1; seed <= 5; seed++) passes(seed)
-  })
-
-  test('three new ones', () => {
-    const first = Date.now() % 2 ** 31
-    for (let seed = first; seed < first + 3; seed++) passes(seed)
-  })
-
   test.each(['sessions', 'commands'] as const)('two with %s as the workload', (workload) => {
     for (let seed = 1; seed <= 2; seed++) passes(seed, { ...overrides, workload })
   })

@@ -1,0 +1,27 @@
+/**
+ * examples/README.md lists every example, and shows the output of those that embed servers.
+ * package.slow.test.ts runs these from the packed files, and compares their output.
+ */
+import { readdirSync } from 'node:fs'
+import { join } from 'node:path'
+import { expect, test } from 'vitest'
+import { readText, root } from '../tidy/tree.ts'
+
+const readme = readText('examples/README.md')
+const files = readdirSync(join(root, 'examples')).filter((file) => /\.m[jt]s$/.test(file))
+const programs = files.filter((file) => readText(`examples/${file}`).includes("from 'kontiki"))
+
+test('the README lists each example, with the output of those that embed servers', () => {
+  expect(programs.length).toBeGreaterThanOrEqual(5)
+  const sections = readme.split(/^## /m)
+  for (const file of files) {
+    const section = sections.find((one) => one.startsWith(`[${file}](${file})`))
+    expect(section, file).toMatch(programs.includes(file) ? /^```\n.*^```$/ms : /./)
+  }
+})
+
+test('no two examples use the same ports', () => {
+  const ports = programs.map((file) => /PORTS \?\? '([\d,]+)'/.exec(readText(`examples/${file}`)))
+  expect(ports).not.toContain(null)
+  expect(new Set(ports.map((match) => match?.[1])).size).toBe(programs.length)
+})
