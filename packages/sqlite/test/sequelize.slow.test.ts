@@ -274,3 +274,9 @@ test('refuses an unsupported version, and a different copy of Sequelize', async 
   const sequelize = new Sequelize(sequelizeConfig(db, ofVersion('6.0.0')))
   await expect(sequelize.authenticate()).rejects.toThrow('a different copy of Sequelize')
 })
+
+test("a connection ignores the driver's settings, and refuses an extension", async () => {
+  const connection = await open(new Copy().db).sequelize.connectionManager.getConnection({})
+  expect(() => connection.configure('busyTimeout', 1000)).not.toThrow()
+  expect(() => connection.loadExtension('vector')).toThrow('an extension of SQLite')
+})

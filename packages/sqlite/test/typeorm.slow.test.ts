@@ -87,6 +87,36 @@ describe.each([
     expect(await manager.count('post')).toBe(0)
   })
 
+  test('an upsert that inserts no row succeeds, and keeps the id of its entity', async () => {
+    const source = await openBlog()
+    await source.manager.insert('user', [{ name: 'a' }, { name: 'b' }])
+    const admins = ['a', 'b'].map((name) => ({ name, isAdmin: true }))
+    await source.manager.upsert('user', admins, ['name'])
+    expect(await source.manager.countBy('user', { isAdmin: true })).toBe(2)
+    const insert = source.createQueryBuilder().insert().into('user')
+    await insert.values({ name: 'a' }).orIgnore().execute()
+    const renamed = { id: 2, name: 'c' }
+    const { identifiers } = await source.transaction((manager: Untyped) =>
+      manager.upsert('user', renamed, ['id']),
+    )
+    expect(identifiers).toEqual([{ id: 2 }])
+    expect(renamed).toEqual({ id: 2, name: 'c', created: expect.any(Date) })
+    expect(await namesIn(source)).toEqual(['a', 'c'])
+  })
+
+  test('refuses a second data source that only has the options of the first', async () => {
+    const { options } = await open(new Copy().db)
+    const copy = new libraries[moduleName].DataSource(options)
+    await expect(copy.initialize()).rejects.toThrow('call typeormDataSource')
+  })
+
+  test('binds an array to named parameters only if the chosen driver does', async () => {
+    const source = await open(new Copy().db)
+    const rows = source.query("SELECT $1 AS a, ':b' AS b, $2 AS c, $1 AS d", [1, 2])
+    if (type === 'sqlite') expect(await rows).toEqual([{ a: 1, b: ':b', c: 2, d: 1 }])
+    else await expect(rows).rejects.toMatchObject({ code: 'BAD_INPUT' })
+  })
+
   test("rejects with TypeORM's error, and the code of the chosen driver", async () => {
     const { manager } = await openBlog()
     await manager.save('user', { name: 'Ada' })

@@ -45,7 +45,7 @@ export const sqlite3: NativeDriver = {
     // This driver ignores all statements after the first, and Sequelize sends some.
     const [sql = script] = /;\s*\S/.test(script) ? statementsOf(script) : []
     const isBeyondInt32 = (value: number) => value !== (value | 0)
-    return bindValues(sql, params, nativeValues ? isBeyondInt32 : null)
+    return bindValues(sql, byNames(sql, params), nativeValues ? isBeyondInt32 : null)
   },
   errorOf(cause) {
     const { code: extended, message = '', outcome } = cause as Failure
@@ -56,6 +56,15 @@ export const sqlite3: NativeDriver = {
     const errno = errorNumbers.get(String(code))
     return Object.assign(new Error(parts.join(': '), { cause }), { errno, code, outcome })
   },
+}
+
+/** The package sqlite3 binds an array to parameters such as `$1`, in order of their first use. */
+function byNames(sql: string, params: unknown): unknown {
+  if (!Array.isArray(params) || params.length === 0 || !/[:@$]\w/.test(sql)) return params
+  const names = [...new Set(withPlainParameters(sql, tokensOf(sql)).slots)]
+  const fits = names.length === params.length && names.every((name) => typeof name === 'string')
+  if (!fits || params.some(isPlainObject)) return params
+  return Object.fromEntries(names.map((name, i) => [name, params[i]]))
 }
 
 /** `isReal` selects the numbers that are bound as REAL, even if they are integers. */

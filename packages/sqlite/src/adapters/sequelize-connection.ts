@@ -1,4 +1,5 @@
 /** The connections of Sequelize, with the callbacks of the package sqlite3. */
+import { refusal } from '../engine/errors.ts'
 import type { Table } from '../engine/values.ts'
 import { rowObjects } from './binding.ts'
 import { type Migration, type MigrationScope, transactionEndedError } from './migration-scope.ts'
@@ -73,6 +74,13 @@ export class SequelizeConnection {
 
   serialize(calls?: () => void): void {
     calls?.()
+  }
+
+  /** Ignores the settings of the package sqlite3, such as `busyTimeout`. */
+  configure(): void {}
+
+  loadExtension(): never {
+    throw refusal('an extension of SQLite', 'the other members would not have it')
   }
 
   run(sql: string, ...rest: unknown[]): this {

@@ -14,6 +14,12 @@ import {
   type RunnerSource,
   runnerClass,
 } from './typeorm-runner.ts'
+import {
+  type GeneratingDriver,
+  generatePlaceholderIds,
+  keepOwnIds,
+  type MergingManager,
+} from './typeorm-upserts.ts'
 
 interface Options {
   readonly type?: string
@@ -27,7 +33,8 @@ interface Options {
 
 interface DataSource extends RunnerSource {
   readonly options: Options
-  readonly driver: { createQueryRunner(): object }
+  readonly driver: GeneratingDriver & { createQueryRunner(): object }
+  createEntityManager(runner?: object): MergingManager
   runMigrations(options?: { readonly transaction?: string }): Promise<unknown>
   undoLastMigration(options?: object): Promise<void>
   showMigrations(): Promise<boolean>
@@ -99,7 +106,18 @@ function withPlaceholders(options: Options): Options & { readonly driver: object
   }
   const unsupported = (['key', 'readonly'] as const).find((name) => options[name])
   if (unsupported) throw refusal(`TypeORM's option ${unsupported}`, 'the adapter opens no file')
-  return { ...options, type, database, driver: { verbose: () => ({}) } }
+  return { ...options, type, database, driver: UnusableDriver }
+}
+
+/** Only a data source that was created from a copy of the options uses this driver. */
+class UnusableDriver {
+  static readonly Database = UnusableDriver
+  static readonly verbose = (): object => UnusableDriver
+
+  constructor() {
+    const reason = 'they do not name the database; call typeormDataSource with them instead'
+    throw refusal("new DataSource with another one's options", reason)
+  }
 }
 
 /** Makes each call that reads and then changes the schema one exclusive transaction. */
@@ -123,6 +141,10 @@ function dataSourceClass(typeorm: Typeorm, migrations: MigrationScope): Typeorm[
     override synchronize(dropBeforeSync?: boolean): Promise<void> {
       return migrations.run(() => super.synchronize(dropBeforeSync))
     }
+
+    override createEntityManager(runner?: object): MergingManager {
+      return keepOwnIds(super.createEntityManager(runner))
+    }
   }
 }
 
@@ -132,6 +154,7 @@ function connectDriver(context: RunnerContext & { readonly dataSource: DataSourc
   const ownRunner = driver.createQueryRunner()
   checkFunctions(ownRunner, ['recreateTable', 'beforeMigration', 'loadPragmaRecords'])
   const Runner = runnerClass(ownRunner.constructor as RunnerClass, context)
+  generatePlaceholderIds(driver)
   Object.assign(driver, {
     queryRunner: undefined,
     databaseConnection: nativeConnection(),
