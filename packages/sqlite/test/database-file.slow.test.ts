@@ -152,7 +152,8 @@ test.each(['before', 'after'])(
     helper.emit = (name: string, ...args: unknown[]) =>
       name === 'message' ? helper.kill('SIGKILL') : emit(name, ...args)
     if (when === 'before') helper.kill('SIGKILL')
-    expect(await db.all('UPDATE t SET x = x + 1 RETURNING x')).toEqual([{ x: 2 }])
+    const costly = "UPDATE t SET x = x + 1 WHERE x LIKE '%' RETURNING x"
+    expect(await db.all(costly)).toEqual([{ x: 2 }])
     expect(await db.all('SELECT x FROM t')).toEqual([{ x: 2 }])
   },
 )

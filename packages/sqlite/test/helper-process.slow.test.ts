@@ -68,9 +68,9 @@ test('an entry waits for no new helper during or after a slow query', async () =
   // The query starts a helper of its own.
   await vi.waitFor(() => expect(started).toHaveBeenCalledOnce(), { timeout: 30_000, interval: 1 })
   started.mockClear()
-  await copy.write('UPDATE t SET x = 1')
+  await copy.write("UPDATE t SET x = 1 WHERE x LIKE '%'")
   await stopped
-  await copy.write('UPDATE t SET x = 2')
+  await copy.write("UPDATE t SET x = 2 WHERE x LIKE '%'")
   expect(started).not.toHaveBeenCalled()
 })
 

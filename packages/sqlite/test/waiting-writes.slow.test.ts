@@ -55,8 +55,8 @@ test.each(['member', 'client'])('the lock works with a %s of release 0.2.2', asy
     const tx = await db.begin({ holdMs: Infinity })
     await tx.run(insert, ['transaction'])
     const waiting = other.run(insert, ['write'])
-    // This scan moves the trial to a helper, which runs the insert again.
-    await tx.all('SELECT * FROM t')
+    // LIKE moves the trial to a helper, which runs the insert again.
+    await tx.all("SELECT * FROM t WHERE text LIKE '%'")
     await tx.commit()
     await waiting
   }

@@ -1,7 +1,7 @@
 /**
- * Describes a statement that reaches its rows only through indexes, as with `WHERE customer = ?`, a
- * join or a cascade. If `plan-probe.ts` finds few rows there, it runs on the event loop. In a
- * helper process, a write would hold up all later entries for two process switches, and would
+ * Describes how a statement reaches its rows: through indexes, as with `WHERE customer = ?`, a join
+ * or a cascade, or by a scan. If `plan-probe.ts` finds few rows there, it runs on the event loop.
+ * In a helper process, a write would hold up all later entries for two process switches, and would
  * empty the page cache of the server's connection.
  *
  * This only decides where a statement runs and whether it is tried, so servers may disagree.
@@ -10,7 +10,8 @@ import { hasKnownSteps, type Instruction, openOf, readEffects, tableOf } from '.
 import { ControlFlow, unknownCode } from './control-flow.ts'
 import { type Loop, Loops } from './loops.ts'
 import { breaksKey, withoutOrphanSearches } from './orphan-searches.ts'
-import { indexSeeks, rowidSeeks, type Search, Searches } from './searches.ts'
+import { indexSeeks, rangeStarts, rowidSeeks, type Search, Searches } from './searches.ts'
+import { withPlainLoops } from './subroutines.ts'
 
 type Program = readonly Instruction[]
 
@@ -62,7 +63,7 @@ function planOfInsert(programs: readonly Program[]): AccessPlan | null {
     if (lookup?.opcode === 'NotExists') return searches.of(lookup)
     if (lookup?.opcode !== 'Found' || lookup.p4 !== '1') throw unknownCode
     const { table = '', p2: index } = flow.openOf(lookup)
-    return { table, index, keys: [searches.keyAt(lookup, lookup.p3)] }
+    return { table, index, keys: [searches.keyAt(lookup, lookup.p3)], guards: [] }
   })
   return { searches: [], nests: [], parents, cascade: null, isLinear: false }
 }
@@ -71,27 +72,30 @@ function planOfSearches(
   programs: readonly Program[],
   hasTrigger: (table: string) => boolean,
 ): AccessPlan {
-  const [main = []] = programs
+  const main = withPlainLoops(programs[0] ?? [])
   if (main.some(({ p4 }) => p4.startsWith('randomblob('))) throw unknownCode
   const flow = new ControlFlow(main)
   const searches = new Searches(flow)
   const loops = new Loops(flow, searches)
   const nests = loops.ends.map((end) => loops.around(end))
-  const isOnTable = (step: Instruction): boolean => flow.openOf(step).table !== undefined
+  // AUTOINCREMENT reads `sqlite_sequence`, which has one row for each such table.
+  const isOnTable = (step: Instruction): boolean =>
+    (flow.openOf(step).table ?? 'sqlite_sequence') !== 'sqlite_sequence'
   // The check of a foreign key only looks for the parent's rowid, and reads no row.
   const checksParent = ({ opcode, p2 }: Instruction): boolean =>
     opcode === 'NotExists' && main[p2]?.opcode === 'FkCounter'
   const seeks = main
-    .filter(({ opcode }) => rowidSeeks.test(opcode) || indexSeeks.test(opcode))
+    .filter(({ opcode }) => rowidSeeks.test(opcode) || rangeStarts.test(opcode))
     .filter((seek) => isOnTable(seek) && !checksParent(seek))
   const deletes = main.filter((step) => step.opcode === 'Delete' && isOnTable(step))
   const deleted = () => deletes.flatMap((step) => searches.under(step).flatMap((one) => one ?? []))
+  const hasScan = seeks.some((seek) => searches.of(seek).keys.length === 0)
   return {
     searches: seeks.map((seek) => ({ search: searches.of(seek), loops: loops.around(seek) })),
     nests,
     parents: [],
     cascade: programs.length > 1 ? cascadeOf(programs, deleted(), hasTrigger) : null,
-    isLinear: loops.ends.every((end) => visitsRowsOnce(flow, loops, end)),
+    isLinear: !hasScan && loops.ends.every((end) => visitsRowsOnce(flow, loops, end)),
   }
 }
 

@@ -10,20 +10,21 @@ const setOf = (opcodes: string): ReadonlySet<string> => new Set(opcodes.split(/\
 const branches = setOf(`Once If IfNot IsNull NotNull IsType IfNullRow Eq Ne Lt Le Gt Ge ElseEq
   MustBeInt IfPos IfNotZero DecrJumpZero SeekRowid NotExists SeekGE SeekGT SeekLE SeekLT SeekScan
   IdxGE IdxGT IdxLE IdxLT Found NotFound NoConflict IfNoHope IfNotOpen IfEmpty Rewind Last Sort
-  SorterSort Next Prev SorterNext RowSetRead FkIfZero Program`)
+  SorterSort Next Prev SorterNext RowSetRead FkIfZero Program SequenceTest`)
 
 const writersOfP1 = setOf(`AggFinal SoftNull AddImm Cast IfPos IfNotZero DecrJumpZero MemMax CollSeq
   RowSetAdd Gosub Yield InitCoroutine`)
 const writersOfP2 = setOf(`Integer Int64 Real String8 Blob Variable SCopy IntCopy Rowid IdxRowid
-  Sequence NewRowid RowData SorterData Not BitNot IsTrue ZeroOrNull OffsetLimit`)
+  Sequence NewRowid RowData SorterData Not BitNot IsTrue ZeroOrNull OffsetLimit Count`)
 const writersOfP3 = setOf(`Column MakeRecord Function PureFunc AggStep RowSetRead IfNullRow Add
-  Subtract Multiply Divide Remainder Concat And Or BitAnd BitOr ShiftLeft ShiftRight`)
+  Subtract Multiply Divide Remainder Concat And Or BitAnd BitOr ShiftLeft ShiftRight AggValue`)
 
 /** The other instructions whose effects on registers and paths this file knows. */
 const others = setOf(`Init Goto Jump Return EndCoroutine Halt HaltIfNull Null BeginSubrtn Copy Move
   Noop Explain Transaction TableLock OpenRead OpenWrite OpenEphemeral OpenPseudo SorterOpen Close
   Affinity RealAffinity TypeCheck ClrSubtype Compare DeferredSeek FinishSeek NullRow SeekHit Insert
-  IdxInsert SorterInsert Delete IdxDelete ResultRow FkCounter FkCheck CursorLock CursorUnlock`)
+  IdxInsert SorterInsert Delete IdxDelete ResultRow FkCounter FkCheck CursorLock CursorUnlock
+  ResetSorter`)
 
 const knownSets = [branches, writersOfP1, writersOfP2, writersOfP3, others]
 

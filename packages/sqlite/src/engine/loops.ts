@@ -1,7 +1,8 @@
 /** Reads from bytecode how often each instruction of a program can run. */
 import type { Instruction } from './bytecode.ts'
 import { type ControlFlow, jumpTargets, unknownCode } from './control-flow.ts'
-import { indexSeeks, type Search, type Searches } from './searches.ts'
+import { rangeStarts, type Search, type Searches } from './searches.ts'
+import { returnOf } from './subroutines.ts'
 
 export type Loop =
   /** One round for each row that one key of the search finds. */
@@ -9,8 +10,8 @@ export type Loop =
   /** One round for each row of an intermediate result. Each insert has the loops around it. */
   | { readonly kind: 'intermediate'; readonly inserts: readonly (readonly Loop[])[] }
 
-/** The loops in a subroutine's callers are not around it, so it may do no work with cursors. */
-const cursorWork = /Seek|Next|Prev|Insert|NotExists|RowSet|Yield|Delete|Program/
+/** The loops in a subroutine's callers are not around it, so it may not repeat such work. */
+const cursorWork = /Seek|Next|Prev|Count$|Insert|NotExists|RowSet|Yield|Delete|Program/
 
 /** Its methods throw `unknownCode` for a loop whose number of rounds they cannot bound. */
 export class Loops {
@@ -28,9 +29,10 @@ export class Loops {
     this.#onceBlocks = flow.program.filter(({ opcode }) => opcode === 'Once')
     this.ends = flow.program.filter((step) => this.#endsLoop(step))
     for (const call of flow.program.filter(({ opcode }) => opcode === 'Gosub')) {
-      const last = flow.program.findLast(({ opcode, p1 }) => opcode === 'Return' && p1 === call.p1)
+      const last = returnOf(flow.program, call)
       const body = flow.program.slice(call.p2, last?.at)
-      if (body.some(({ opcode }) => cursorWork.test(opcode))) throw unknownCode
+      const runsOnce = body[0]?.opcode === 'Once' && body[0].p2 === last?.at
+      if (!runsOnce && body.some(({ opcode }) => cursorWork.test(opcode))) throw unknownCode
     }
   }
 
@@ -60,6 +62,8 @@ export class Loops {
     if (opcode === 'Gosub' || jumpTargets(step).every((target) => target > at)) return false
     // AUTOINCREMENT reads `sqlite_sequence`, which has one row for each such table.
     if (/Next$|^Prev$/.test(opcode)) return this.#flow.openOf(step).table !== 'sqlite_sequence'
+    // At its LIMIT, GROUP BY jumps back to set a flag, and returns from its subroutine.
+    if (program[p2]?.opcode === 'Integer' && program[p2 + 1]?.opcode === 'Return') return false
     if (opcode !== 'Goto') throw unknownCode
     // The program's start jumps back once, and so does an outer join that has found no row.
     if (at === program.length - 1 || program[at - 1]?.opcode === 'NullRow') return false
@@ -74,9 +78,11 @@ export class Loops {
       const inserts = ofCursor.filter(({ opcode }) => opcode.endsWith('Insert'))
       return this.#intermediate(inserts, this.endsAround(open))
     }
-    const seek = ofCursor.findLast(({ at, opcode }) => at < end.p2 && indexSeeks.test(opcode))
-    if (seek === undefined || this.#searches.endOf(seek).at !== end.p2) throw unknownCode
-    return { kind: 'search', search: this.#searches.of(seek) }
+    const seek = ofCursor.findLast(({ at, opcode }) => at < end.p2 && rangeStarts.test(opcode))
+    if (seek === undefined) throw unknownCode
+    const search = this.#searches.of(seek)
+    if (search.keys.length > 0 && this.#searches.endOf(seek)?.at !== end.p2) throw unknownCode
+    return { kind: 'search', search }
   }
 
   /** Reads a loop over a set of rowids, or over the rows that a coroutine yields. */
@@ -87,12 +93,14 @@ export class Loops {
     if (head.opcode === 'RowSetRead') return this.#intermediate(all('RowSetAdd'), [])
     const [start] = all('InitCoroutine')
     const outer = this.endsAround(head).filter((one) => one !== end)
-    // A loop that is not around the coroutine's code would repeat that code unnoticed.
-    if (!start || outer.some((one) => !this.endsAround(start).includes(one))) throw unknownCode
-    return this.#intermediate(
-      all('Yield').filter((one) => one !== head),
-      outer,
-    )
+    if (start === undefined) throw unknownCode
+    const yields = all('Yield').filter((one) => one !== head)
+    const hasWork = this.#flow.program
+      .slice(start.at, start.p2)
+      .some((step) => cursorWork.test(step.opcode) && !yields.includes(step))
+    // A loop that is not around the coroutine's code would repeat that work unnoticed.
+    if (hasWork && outer.some((one) => !this.endsAround(start).includes(one))) throw unknownCode
+    return this.#intermediate(yields, outer)
   }
 
   /** Each round of the loops that end at `outer` begins with an empty result. */

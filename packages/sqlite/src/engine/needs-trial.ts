@@ -82,7 +82,10 @@ export function reachesFewRows({ connection, runtime }: Engine, bytes: Uint8Arra
   if (command[0] !== 'batch') return false
   const endsAt = runtime.now() + analysisMsMax
   connection.refresh()
-  return (command.slice(1) as Step[]).every(([sql, params], i) => {
+  const steps = command.slice(1) as Step[]
+  // The measurement would miss the rows that such a statement adds for the later ones.
+  if (steps.slice(0, -1).some(([sql]) => mayDoubleTable(sql))) return false
+  return steps.every(([sql, params], i) => {
     if (sql.length > analyzedSqlLengthMax || isSchemaStatement(sql)) return false
     if (i > 0 && runtime.now() > endsAt) return false
     try {
@@ -106,10 +109,14 @@ export function sumEstimates(
   let sumMs = 0
   for (const sql of statements) {
     sumMs += growth * (estimates.get(sql) ?? Infinity)
-    // INSERT … SELECT can double the table that the next statement scans.
-    if (statements.length > 1 && /\binto\b/i.test(sql) && selectPattern.test(sql)) growth *= 2
+    if (statements.length > 1 && mayDoubleTable(sql)) growth *= 2
   }
   return sumMs
+}
+
+/** Whether a statement is INSERT … SELECT, which can double a table that the next one reads. */
+function mayDoubleTable(sql: string): boolean {
+  return /\binto\b/i.test(sql) && selectPattern.test(sql)
 }
 
 /** Whether a statement only changes the schema or a setting. */

@@ -97,7 +97,8 @@ class Probe {
     let rowsPerKey = 0
     let bytesPerKey = 0
     let bytes = 0
-    for (const key of this.#combinationsOf(search.keys)) {
+    const isSkipped = search.guards.some((operands) => this.#differ(operands))
+    for (const key of isSkipped ? [] : this.#combinationsOf(search.keys)) {
       const found = this.#find(search.table, this.#indexOf(search), key)
       rowids.push(...found.rowids)
       bytes += found.bytes
@@ -108,6 +109,12 @@ class Probe {
     const measured = { rowids, rowsPerKey, bytesPerKey }
     this.#measured.set(search, measured)
     return measured
+  }
+
+  /** Whether two operands are different numbers. SQLite has its own rules for other values. */
+  #differ(operands: readonly Source[]): boolean {
+    const [a, b] = operands.flatMap((source) => this.#valuesOf(source))
+    return isNumber(a) && isNumber(b) && Number(a) !== Number(b)
   }
 
   #findsEachKey(parent: Search): boolean {
@@ -212,8 +219,12 @@ class Probe {
   }
 }
 
+function isNumber(value: SqlValue | undefined): boolean {
+  return typeof value === 'number' || typeof value === 'bigint'
+}
+
 function toReal(value: SqlValue): SqlValue {
-  if (typeof value === 'number' || typeof value === 'bigint') return Number(value)
+  if (isNumber(value)) return Number(value)
   // SQLite has its own rules for reading a number from text.
   if (value !== null) throw tooMuch
   return null

@@ -73,6 +73,7 @@ export class SchemaFacts {
     return memoized(this.#searches, `${count} ${limit} ${index?.name ?? table}`, () => {
       const { rowid, bytesSql } = this.table(table)
       const select = `SELECT ${rowid}, ${bytesSql} FROM ${quotedName(table)}`
+      if (count === 0) return `${select} NOT INDEXED LIMIT ${limit}`
       if (index === null) return `${select} WHERE ${rowid} = ?`
       // Unlike `=`, `IS` also counts the rows that a statement finds with `IS ?` and null.
       const conditions = index.fields.slice(0, count).map(({ name, collation }) => {

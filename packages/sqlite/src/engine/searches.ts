@@ -29,15 +29,19 @@ export interface Key {
 
 export interface Search {
   readonly table: string
-  /** The root page of the index; null for a search by rowid. */
+  /** The root page of the index; null for a search in the table itself. */
   readonly index: number | null
-  /** The values for the leading columns of the index, or for the rowid. */
+  /** The values for the leading columns of the index, or for the rowid. A scan has none. */
   readonly keys: readonly Key[]
+  /** The search runs only if each pair is equal. For an empty list, ORMs write `1 = 0`. */
+  readonly guards: readonly (readonly Source[])[]
 }
 
 export const rowidSeeks: RegExp = /^(SeekRowid|NotExists)$/
 export const indexSeeks: RegExp = /^Seek(GE|GT|LE|LT)$/
-const otherMoves = /^(Rewind|Last|Found|NotFound|NoConflict|IfNoHope|NullRow)$/
+/** These begin to read a range of rows, which can be the whole table. */
+export const rangeStarts: RegExp = /^(Seek(GE|GT|LE|LT)|Rewind|Last|Count)$/
+const otherMoves = /^(Found|NotFound|NoConflict|IfNoHope|NullRow)$/
 const rangeEnds = /^Idx(GE|GT|LE|LT)$/
 const keyLoads =
   /^(Variable|Integer|Int64|Real|String8|Null|S?Copy|Column|Rowid|Cast|IsNull|Affinity)$/
@@ -47,6 +51,10 @@ const depthMax = 20
 const walksMax = 5000
 
 const nullSource: Source = { kind: 'constant', value: null }
+
+function loadsConstant({ opcode, p2 }: Instruction): boolean {
+  return opcode === 'Integer' || opcode === 'Variable' || (opcode === 'Cast' && p2 === realAffinity)
+}
 
 /** Its methods throw `unknownCode` for a key whose origin they cannot follow. */
 export class Searches {
@@ -69,12 +77,12 @@ export class Searches {
     if (known === null) throw unknownCode
     if (known !== undefined) return known
     this.#bySeek.set(seek, null)
-    const { table, p2: rootPage } = this.#flow.openOf(seek)
+    const { table, p2: rootPage, p4: layout } = this.#flow.openOf(seek)
     if (table === undefined) throw unknownCode
-    const isByRowid = rowidSeeks.test(seek.opcode)
-    const count = isByRowid ? 1 : this.#countEqualKeys(seek)
+    const count = rowidSeeks.test(seek.opcode) ? 1 : this.#countEqualKeys(seek)
     const keys = Array.from({ length: count }, (_, i) => this.keyAt(seek, seek.p3 + i))
-    const search = { table, index: isByRowid ? null : rootPage, keys }
+    const index = layout.startsWith('k(') ? rootPage : null
+    const search = { table, index, keys, guards: this.#guardsOf(seek) }
     this.#bySeek.set(seek, search)
     return search
   }
@@ -83,7 +91,7 @@ export class Searches {
   under(step: Instruction): (Search | null)[] {
     const movesCursor = ({ opcode, p1, p3 }: Instruction): boolean => {
       if (opcode === 'DeferredSeek') return p3 === step.p1
-      return p1 === step.p1 && [rowidSeeks, indexSeeks, otherMoves].some((one) => one.test(opcode))
+      return p1 === step.p1 && [rowidSeeks, rangeStarts, otherMoves].some((one) => one.test(opcode))
     }
     return this.#flow.lastBefore(step, movesCursor).flatMap((move) => {
       if (move === null) return []
@@ -94,11 +102,11 @@ export class Searches {
     })
   }
 
-  /** Returns the instruction that ends the range of an index, which follows its seek. */
-  endOf(seek: Instruction): Instruction {
+  /** Returns the instruction that ends the range of an index, which follows its seek; or null. */
+  endOf(seek: Instruction): Instruction | null {
+    if (!indexSeeks.test(seek.opcode)) return null
     const end = this.#flow.program.find(({ at, opcode }) => at > seek.at && !keyLoads.test(opcode))
-    if (end?.p1 !== seek.p1 || end.p3 !== seek.p3 || !rangeEnds.test(end.opcode)) throw unknownCode
-    return end
+    return end?.p1 === seek.p1 && end.p3 === seek.p3 && rangeEnds.test(end.opcode) ? end : null
   }
 
   keyAt(seek: Instruction, register: number): Key {
@@ -111,14 +119,31 @@ export class Searches {
     return { sources: this.#sourcesOf(seek, register, 0), skipsNull }
   }
 
+  /** Returns the operands of each comparison of constants that skips a seek if they differ. */
+  #guardsOf(seek: Instruction): Source[][] {
+    const { program } = this.#flow
+    const isConstant = (register: number): boolean =>
+      program.every((step) => !writes(step, register) || loadsConstant(step))
+    const isOnEachPath = (guard: Instruction): boolean =>
+      this.#flow
+        .lastBefore(seek, ({ at }) => at === guard.at || at === guard.p2)
+        .every((last) => last === guard)
+    return program
+      .filter(({ opcode, at, p2 }) => opcode === 'Ne' && at < seek.at && seek.at < p2)
+      .filter((guard) => isConstant(guard.p1) && isConstant(guard.p3) && isOnEachPath(guard))
+      .map((guard) => [guard.p1, guard.p3].map((register) => this.#sourcesOf(guard, register, 0)))
+      .filter((operands) => operands.every(({ length }) => length === 1))
+      .map((operands) => operands.flat())
+  }
+
   /** Counts the leading keys that are the same at both ends of the range. */
   #countEqualKeys(seek: Instruction): number {
     const end = this.endOf(seek)
+    if (end === null) return 0
     const loads = this.#flow.program.slice(seek.at + 1, end.at)
     const most = Math.min(Number(seek.p4), Number(end.p4))
     let count = 0
     while (count < most && !loads.some((load) => writes(load, seek.p3 + count))) count++
-    if (count === 0) throw unknownCode
     return count
   }
 
@@ -166,6 +191,7 @@ export class Searches {
   #readBy(read: Instruction, depth: number): Source[] {
     const { opcode, table, p2: rootPage } = this.#flow.openOf(read)
     if (opcode === 'OpenEphemeral') return this.#intermediateValues(read, depth)
+    if (opcode === 'OpenPseudo') return this.#sortedValues(read, depth)
     const isField = read.opcode === 'Column'
     if (table === undefined || (isField && this.#writtenTables.has(table))) throw unknownCode
     return this.under(read).map((search): Source => {
@@ -177,7 +203,8 @@ export class Searches {
 
   /** Follows a value through an intermediate result, such as the list of `IN`. */
   #intermediateValues({ opcode, p1, p2 }: Instruction, depth: number): Source[] {
-    return [...this.#all('Insert', p1), ...this.#all('IdxInsert', p1)].flatMap((insert) => {
+    const inserts = ['Insert', 'IdxInsert', 'SorterInsert'].flatMap((kind) => this.#all(kind, p1))
+    return inserts.flatMap((insert) => {
       if (opcode !== 'Column') return this.#sourcesOf(insert, insert.p3, depth)
       return this.#flow
         .lastBefore(insert, (one) => writes(one, insert.p2))
@@ -186,6 +213,13 @@ export class Searches {
           return this.#sourcesOf(record, record.p1 + p2, depth)
         })
     })
+  }
+
+  /** Follows a value through a sorter, whose current row has a cursor of its own. */
+  #sortedValues(read: Instruction, depth: number): Source[] {
+    const load = this.#flow.program.find((one) => one.opcode === 'SorterData' && one.p3 === read.p1)
+    if (load === undefined) throw unknownCode
+    return this.#intermediateValues({ ...read, p1: load.p1 }, depth)
   }
 
   #all(opcode: string, p1: number): Instruction[] {

@@ -251,6 +251,11 @@ export function isRead(text: string): boolean {
   return parse(text.replace(/\?(?:, ?\?)+/g, '?'), 'query', true).isRead
 }
 
+/** Whether a pragma lists the columns, indexes or keys of one table or index, and reads no rows. */
+export function describesTable(pragma: string): boolean {
+  return schemaPragmas.test(pragmaWords(tokensOf(pragma))[0] ?? '')
+}
+
 export function isTemporaryDefinition(sql: string): boolean {
   if (!/\bcreate\b/i.test(sql) || !/\btemp/i.test(sql)) return false
   const tokens = tokensOf(sql).filter(({ text }) => text !== ';')

@@ -75,7 +75,7 @@ test('entries and trials keep their results until the feature is active', async 
 
 test.each([
   ['on the event loop', insert],
-  ['in a helper', "UPDATE items SET name = 'x'"],
+  ['in a helper', "UPDATE items SET name = 'x' WHERE name LIKE '%'"],
 ])('without the feature, a restarted copy agrees with a running one %s', async (_, write) => {
   const folder = newFolder()
   const running = withoutFeature()

@@ -1,9 +1,11 @@
-/** Joins, lists, cascades and inserts run on the event loop only while they reach few rows. */
+/** Joins, scans, cascades and inserts run on the event loop only while they reach few rows. */
 import { beforeEach, expect, onTestFinished, test } from 'vitest'
 import { decodeCommand } from '../../src/engine/commands.ts'
 import { Connection } from '../../src/engine/connection.ts'
+import type { Engine } from '../../src/engine/engine.ts'
+import { reachesFewRows } from '../../src/engine/needs-trial.ts'
 import { decodeRequest, isRequest } from '../../src/engine/requests.ts'
-import { encodeError, malformed } from '../../src/engine/values.ts'
+import { encode, encodeError, malformed } from '../../src/engine/values.ts'
 import type { Database } from '../../src/index.ts'
 import { requireDriver, SimulatedCopy } from './simulated.ts'
 
@@ -46,7 +48,7 @@ function open(setUp = ''): Connection {
 
 function isQuick(sql: string, params: unknown[], setUp?: string): boolean {
   const connection = open(setUp)
-  const statement = sql.startsWith('SELECT') ? connection.query(sql) : connection.write(sql)
+  const statement = /^(SELECT|PRAGMA)/.test(sql) ? connection.query(sql) : connection.write(sql)
   return connection.isQuick(statement, params)
 }
 
@@ -54,6 +56,9 @@ const commentsOfUser = `SELECT DISTINCT c.* FROM posts p LEFT JOIN comments c ON
   WHERE p.author = ? ORDER BY c.text`
 const removeUser = 'DELETE FROM users WHERE id = ? RETURNING id'
 const addPhoto = 'INSERT INTO photos (owner) VALUES (?) RETURNING id'
+const renumber = (window: string, condition: string) =>
+  `UPDATE posts AS a SET body = b.n FROM (SELECT id, row_number() OVER (${window}) AS n
+    FROM posts WHERE ${condition}) AS b WHERE b.id = a.id`
 const list = (count: number) => new Array(count).fill('?').join()
 
 test.each<[string, unknown[], unknown[]]>([
@@ -81,6 +86,35 @@ test.each<[string, unknown[], unknown[]]>([
   [removeUser, [1], [3]],
   [removeUser, [1], [4]],
   ['DELETE FROM posts WHERE author = ?', [1], [2]],
+  ['SELECT author, max(body) FROM posts WHERE 1 = ? GROUP BY author', [0], [1]],
+  ['SELECT * FROM posts WHERE 1 = +CAST(? AS REAL)', [0], [1]],
+  ['SELECT * FROM posts WHERE ? = ?', [1, 2], [1, 1]],
+  ['SELECT editor FROM posts WHERE author = ? GROUP BY editor LIMIT 1', [1], [4]],
+  ['SELECT editor FROM posts WHERE editor IS ? GROUP BY id LIMIT 1', ['ada'], [null]],
+  ['SELECT 1 FROM (SELECT 1) WHERE EXISTS (SELECT 1 FROM posts WHERE author = ?)', [1], [4]],
+  ['SELECT 1 FROM (SELECT 1) WHERE EXISTS (SELECT 1 FROM posts WHERE author = ?)', [null], [3]],
+  ['SELECT * FROM posts WHERE ? IS ?', [1, 2], [null, null]],
+  ['DELETE FROM users WHERE id = ? AND 1 = ?', [2, 0], [2, 1]],
+  ['SELECT * FROM posts WHERE 1 = ? UNION ALL SELECT * FROM posts WHERE 1 = ?', [0, 0], [0, 1]],
+  [renumber('ORDER BY body', 'author = ?'), [1], [4]],
+  [renumber('ORDER BY body', 'author = ?'), [null], [3]],
+  [renumber('ORDER BY body', 'editor IS ?'), ['ada'], [null]],
+  [renumber('PARTITION BY author ORDER BY body', 'author IN (?, ?)'), [1, 2], [1, 4]],
+  [renumber('PARTITION BY author ORDER BY body', 'author IN (?, ?)'), [1, null], [1, 3]],
+  ['SELECT id FROM posts WHERE author IN (?, ?) ORDER BY author, body', [1, 2], [1, 4]],
+  ['SELECT id FROM posts WHERE author IN (?, ?) ORDER BY author, body LIMIT 2', [1, 2], [1, 3]],
+  [
+    `SELECT (SELECT count(*) FROM comments WHERE post = p.id), row_number() OVER (ORDER BY body)
+      FROM posts p WHERE author = ?`,
+    [1],
+    [2],
+  ],
+  [
+    `DELETE FROM posts WHERE id IN (SELECT id FROM
+      (SELECT id, row_number() OVER (ORDER BY body) AS n FROM posts WHERE author = ?) WHERE n > 0)`,
+    [1],
+    [2],
+  ],
   [addPhoto, ['trip'], ['missing']],
   [addPhoto, [null], ['missing']],
   ['INSERT INTO photos (owner) VALUES (?), (?), (?)', ['trip', null, 'trip'], ['trip', null, 'x']],
@@ -115,6 +149,40 @@ test.each([
     INSERT INTO links (post, tag) SELECT id, id FROM tags`
   const params = [...shape.matchAll(/#/g)].map(() => 1)
   expect(isQuick(shape.replaceAll('#', '(+CAST(? AS REAL))'), params, setUp)).toBe(true)
+})
+
+test.each([
+  'SELECT * FROM users',
+  'SELECT count(*) FROM users',
+  'SELECT * FROM users WHERE mentor IS NULL ORDER BY id DESC LIMIT 1',
+  'SELECT * FROM users WHERE id > 1',
+  "SELECT email FROM users WHERE email > 'a'",
+  'SELECT * FROM posts p CROSS JOIN users WHERE p.author = 1',
+  'UPDATE users SET mentor = 1',
+])('%s is quick only while its table is small', (sql) => {
+  const manyRows = `INSERT INTO users (email) ${numbers(100)} SELECT NULL FROM n`
+  const largeRow = 'UPDATE users SET mentor = zeroblob(3e5) WHERE id = 3'
+  const answers = ['', manyRows, largeRow].map((setUp) => isQuick(sql, [], setUp))
+  expect(answers).toEqual([true, false, false])
+})
+
+test.each([
+  'SELECT * FROM users u CROSS JOIN posts p ON p.author = u.id',
+  "DELETE FROM users WHERE mentor IS NULL OR email = 'dan'",
+])('%s is quick only while the scanned rows have few children', (sql) => {
+  const fewChildren = 'DELETE FROM posts WHERE author > 1'
+  expect([isQuick(sql, [], fewChildren), isQuick(sql, [])]).toEqual([true, false])
+})
+
+test.each<[string, boolean]>([
+  ['PRAGMA table_info(`posts`)', true],
+  ['PRAGMA main.foreign_key_list(posts)', true],
+  ['PRAGMA index_list(posts)', true],
+  ["SELECT sql FROM sqlite_master WHERE type = 'table'", true],
+  ['PRAGMA foreign_key_check(posts)', false],
+  ['PRAGMA integrity_check(posts)', false],
+])('%s is quick: %s', (sql, expected) => {
+  expect(isQuick(sql, [])).toBe(expected)
 })
 
 test('null finds no rows with `=`, and has no children', () => {
@@ -161,7 +229,8 @@ test.each<[string, string, unknown[], string?]>([
     'a deferred key without an index',
     'INSERT INTO albums VALUES (?) RETURNING name',
     ['new'],
-    'CREATE TABLE covers (album REFERENCES albums (name) DEFERRABLE INITIALLY DEFERRED)',
+    `CREATE TABLE covers (album REFERENCES albums (name) DEFERRABLE INITIALLY DEFERRED);
+      INSERT INTO covers SELECT 'trip' FROM posts`,
   ],
   [
     'a join that multiplies its rows',
@@ -181,7 +250,51 @@ test.each<[string, string, unknown[], string?]>([
       LEFT JOIN posts q ON q.editor IS u.email WHERE p.id = ?`,
     [99, 1],
   ],
-  ['a scan inside a search', 'SELECT * FROM posts p CROSS JOIN likes WHERE p.author = ?', [1]],
+  ['a scan inside a search', 'SELECT * FROM posts p CROSS JOIN comments WHERE p.author = ?', [1]],
+  ['scans that multiply their rows', 'SELECT 1 FROM users, users, users, users, users, users', []],
+  [
+    'a scan that reads one row many times',
+    'SELECT u.mentor FROM posts p CROSS JOIN users u',
+    [],
+    'DELETE FROM posts WHERE id > 60 OR id = 4; UPDATE users SET mentor = zeroblob(5e4)',
+  ],
+  [
+    'a key from the scan of a partial index',
+    `SELECT p.id FROM users u INDEXED BY by_mentor CROSS JOIN posts p ON p.author = u.mentor
+      WHERE u.mentor NOT NULL`,
+    [],
+    `DELETE FROM users WHERE id > 2; INSERT INTO users (id) VALUES (9);
+      INSERT INTO posts (author) ${numbers(200)} SELECT 9 FROM n; DELETE FROM users WHERE id = 2;
+      UPDATE users SET mentor = 9; CREATE INDEX by_mentor ON users (mentor) WHERE mentor NOT NULL`,
+  ],
+  [
+    "a row's number as a key",
+    `SELECT p.id FROM (SELECT row_number() OVER () AS n FROM users) CROSS JOIN posts p
+      ON p.author = n`,
+    [],
+  ],
+  [
+    'numbered rows that multiply',
+    `WITH own AS (SELECT row_number() OVER (ORDER BY body) AS n FROM posts WHERE author = ?)
+      SELECT count(*) FROM own a, own b`,
+    [4],
+    'DELETE FROM posts WHERE id > 60',
+  ],
+  [
+    'many rounds for each numbered row',
+    `SELECT row_number() OVER (ORDER BY body) + (SELECT count(*) FROM posts WHERE author = 4
+      AND id + 0 < p.id) FROM posts p WHERE author = ?`,
+    [4],
+    'DELETE FROM posts WHERE id > 60',
+  ],
+  ['a false alternative', 'SELECT * FROM posts WHERE 1 = ? OR body IS NULL', [0]],
+  ['a true inequality', 'SELECT * FROM posts WHERE 1 <> ?', [0]],
+  [
+    'a scan in the other branch of a false condition',
+    'SELECT CASE WHEN 1 = ? THEN 0 ELSE (SELECT max(body) FROM posts) END',
+    [0],
+  ],
+  ['another window function', 'SELECT sum(id) OVER (ORDER BY email) FROM users', []],
 ])('a statement with %s is not quick', (_, sql, params, setUp) => {
   expect(isQuick(sql, params, setUp)).toBe(false)
 })
@@ -190,6 +303,8 @@ test.each<[string, boolean]>([
   [removeUser, true],
   ['DELETE FROM comments WHERE post IN (SELECT id FROM posts WHERE author = ?)', true],
   [addPhoto, true],
+  [renumber('PARTITION BY author ORDER BY body', 'author IN (?, ?)'), true],
+  ['UPDATE users SET mentor = (SELECT max(photo) FROM likes)', false],
   ['INSERT INTO photos (owner) SELECT name FROM albums', false],
   [
     `INSERT INTO likes WITH own AS MATERIALIZED (SELECT author FROM posts WHERE author = ?)
@@ -207,6 +322,13 @@ test.each<[string, boolean]>([
   ],
 ])('the time of %s is linear: %s', (sql, isLinear) => {
   expect(open().write(sql).cost).toEqual(isLinear ? expect.objectContaining({ scans: true }) : null)
+})
+
+test('a batch whose statements add rows for each other is not measured', () => {
+  const engine = { connection: open(), runtime: { now: () => 0 } } as Engine
+  const double = ['INSERT INTO users (mentor) SELECT mentor FROM users', [], null]
+  const isShort = (...steps: unknown[]) => reachesFewRows(engine, encode(['batch', ...steps]))
+  expect([isShort(double), isShort(double, double)]).toEqual([true, false])
 })
 
 test('in a large database, a write is tried only if it reaches many rows', async () => {

@@ -45,7 +45,8 @@ test('statements that can hide any amount of work are tried', async () => {
 
 test('a scan is tried if the database is too large for its time', async () => {
   const copy = new SimulatedCopy()
-  await copy.write('CREATE TABLE t (x)', 'CREATE TABLE large AS SELECT zeroblob(1e7)')
+  const rows = 'WITH n (x) AS (SELECT 1 UNION ALL SELECT x FROM n LIMIT 101) SELECT x FROM n'
+  await copy.write(`CREATE TABLE t AS ${rows}`, 'CREATE TABLE large AS SELECT zeroblob(1e7)')
   const isTried = async (count: number, sql: string, timeoutMs = 5000, params: string[] = []) => {
     await copy.db.batch(new Array(count).fill({ sql, params }), { timeoutMs })
     return wasTried(copy)
