@@ -6,7 +6,14 @@ import { jsonArrayFrom } from 'kysely/helpers/sqlite'
 import { beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { drizzle } from '../src/drizzle.ts'
 import { type Runtime, realRuntime } from '../src/engine/runtime.ts'
-import { type Database, knexConfig, kyselyDialect, prismaAdapter } from '../src/index.ts'
+import {
+  type Database,
+  knexConfig,
+  kyselyDialect,
+  prismaAdapter,
+  sequelizeConfig,
+  typeormDataSource,
+} from '../src/index.ts'
 import { DatabaseFile } from '../src/member/database-file.ts'
 import { HelperPool } from '../src/member/helper-pool.ts'
 import { Copy, newFolder } from './copy.ts'
@@ -138,21 +145,108 @@ function callsOfKnex(db: Database): Calls {
     max: () => knex('Comment').max('userId').where({ postId: 1 }).first(),
     deleteBySubquery: () => knex('Comment').whereIn('postId', postsOf(3)).delete(),
     delete: () => knex.transaction((tx: Untyped) => tx('User').whereIn('id', [7, 8]).delete()),
+    renumber: () =>
+      knex.raw(
+        `UPDATE Comment AS a SET userId = b.position FROM (SELECT id,
+          ROW_NUMBER() OVER (PARTITION BY postId ORDER BY userId) AS position
+          FROM Comment WHERE postId IN (?, ?)) AS b WHERE b.id = a.id`,
+        [1, 2],
+      ),
+    hasTable: () => knex.schema.hasTable('User'),
+    columnInfo: () => knex('User').columnInfo(),
+  }
+}
+
+async function callsOfTypeorm(db: Database, typeorm: Untyped): Promise<Calls> {
+  const id = { type: Number, primary: true, generated: true }
+  const schemas = [
+    {
+      name: 'User',
+      columns: { id, name: { type: String }, visits: { type: Number, default: 0 } },
+      relations: {
+        posts: { type: 'one-to-many', target: 'Post', inverseSide: 'author', cascade: true },
+      },
+    },
+    {
+      name: 'Post',
+      columns: { id, authorId: { type: Number } },
+      relations: { author: { type: 'many-to-one', target: 'User', inverseSide: 'posts' } },
+    },
+  ]
+  const entities = schemas.map((one) => new typeorm.EntitySchema({ ...one, tableName: one.name }))
+  const source: Untyped = typeormDataSource(db, typeorm, { type: 'better-sqlite3', entities })
+  await source.initialize()
+  onTestFinished(() => source.destroy())
+  const users = source.getRepository('User')
+  const posts = source.getRepository('Post')
+  const withPosts = { relations: { posts: true } }
+  return {
+    save: () => users.save({ name: 'Ada' }),
+    nestedSave: () => users.save({ name: 'Bob', posts: [{}, {}] }),
+    saveChange: () => users.save({ id: 1, visits: 1 }),
+    insertMany: () => posts.insert([{ authorId: 1 }, { authorId: 2 }]),
+    upsert: () => users.upsert({ name: 'Eve', visits: 1 }, ['name']),
+    children: () => users.find({ where: { id: typeorm.In([1, 2, 3]) }, ...withPosts }),
+    oneWithChildren: () => users.findOne({ where: { name: 'Bob' }, ...withPosts }),
+    separate: () => users.find({ where: { id: 1 }, ...withPosts, relationLoadStrategy: 'query' }),
+    parent: () => posts.findOne({ where: { authorId: 1 }, relations: { author: true } }),
+    filter: () => posts.find({ where: { author: { name: 'Bob' } }, take: 10 }),
+    page: () => posts.findAndCount({ where: { authorId: 1 }, order: { id: 'DESC' }, take: 2 }),
+    exists: () => posts.existsBy({ authorId: 1 }),
+    increment: () => users.increment({ id: 1 }, 'visits', 1),
+    update: () => posts.update({ authorId: 4 }, { authorId: 5 }),
+    delete: () => posts.delete({ authorId: 6 }),
+    remove: () => users.remove({ id: 7 }),
+  }
+}
+
+function callsOfSequelize(db: Database): Calls {
+  const { Sequelize } = libraries
+  const define = { timestamps: false, freezeTableName: true }
+  const orm = new Sequelize({ ...sequelizeConfig(db, Sequelize), logging: false, define })
+  onTestFinished(() => orm.close())
+  const name = { type: Sequelize.STRING, unique: true }
+  const User = orm.define('User', { name, visits: { type: Sequelize.INTEGER, defaultValue: 0 } })
+  const Post = orm.define('Post', {})
+  User.hasMany(Post, { foreignKey: 'authorId' })
+  Post.belongsTo(User, { foreignKey: 'authorId' })
+  const byAuthor = { where: { authorId: 1 } }
+  return {
+    create: () => User.create({ name: 'Ada' }),
+    nestedCreate: () => User.create({ name: 'Bob', Posts: [{}, {}] }, { include: Post }),
+    bulkCreate: () => Post.bulkCreate([{ authorId: 1 }, { authorId: 2 }]),
+    upsert: () => User.upsert({ name: 'Ada', visits: 1 }),
+    findOrCreate: () => User.findOrCreate({ where: { name: 'Eve' } }),
+    findByPk: () => User.findByPk(1),
+    children: () => User.findAll({ where: { id: [1, 2, 3] }, include: Post }),
+    oneWithChildren: () => User.findOne({ where: { name: 'Bob' }, include: Post }),
+    separate: () =>
+      User.findAll({ where: { id: [1, 2] }, include: { model: Post, separate: true } }),
+    parent: () => Post.findOne({ ...byAuthor, include: User }),
+    filter: () => Post.findAll({ include: { model: User, where: { name: 'Bob' } }, limit: 10 }),
+    page: () => Post.findAndCountAll({ ...byAuthor, order: [['id', 'DESC']], limit: 2 }),
+    increment: () => User.increment('visits', { where: { id: 1 } }),
+    update: () => Post.update({ authorId: 5 }, { where: { authorId: 4 } }),
+    destroy: () =>
+      orm.transaction((transaction: Untyped) => User.destroy({ where: { id: 7 }, transaction })),
   }
 }
 
 /** Returns the number of helper jobs and trials of each call that has any. */
-async function countSlowPaths(callsOf: (db: Database) => Calls): Promise<Record<string, number>> {
+async function countSlowPaths(
+  callsOf: (db: Database) => Calls | Promise<Calls>,
+): Promise<Record<string, number>> {
   // The clock stands still, because a transaction that a busy host delays goes to a helper too.
   const runtime: Runtime = { ...realRuntime, now: () => 0 }
   const folder = newFolder()
   const copy = new Copy({ migrations: [schema] }, folder, new DatabaseFile(folder, { runtime }))
   await copy.db.ready()
+  const calls = await callsOf(copy.db)
   const spies = (['run', 'read', 'lend'] as const).map((name) =>
     untilTestEnds(vi.spyOn(HelperPool.prototype, name)),
   )
   const counts: Record<string, number> = {}
-  for (const [name, call] of Object.entries(callsOf(copy.db))) {
+  for (const [name, call] of Object.entries(calls)) {
     await call()
     const jobs = spies.flatMap((spy) => spy.mock.calls.splice(0)).length
     if (jobs > 0) counts[name] = jobs
@@ -166,12 +260,15 @@ test.each(
     Drizzle: callsOfDrizzle,
     Kysely: callsOfKysely,
     Knex: callsOfKnex,
+    'TypeORM 1': (db: Database) => callsOfTypeorm(db, libraries.typeorm),
+    'TypeORM 0.3': (db: Database) => callsOfTypeorm(db, libraries.oldTypeorm),
+    Sequelize: callsOfSequelize,
   }),
 )('the calls of %s stay on the event loop', async (_, callsOf) => {
   expect(await countSlowPaths(callsOf)).toEqual({})
 })
 
-test('a scan and a join without an index go to helpers', async () => {
+test('a large scan and a join without an index go to helpers', async () => {
   const counts = await countSlowPaths((db) => ({
     scan: () => db.all('SELECT * FROM User WHERE visits = 1'),
     join: () =>
