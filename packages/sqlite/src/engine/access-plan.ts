@@ -10,6 +10,7 @@ import { hasKnownSteps, type Instruction, openOf, readEffects, tableOf } from '.
 import { ControlFlow, unknownCode } from './control-flow.ts'
 import { type Loop, Loops } from './loops.ts'
 import { breaksKey, withoutOrphanSearches } from './orphan-searches.ts'
+import type { SchemaFacts } from './schema-facts.ts'
 import { indexSeeks, rangeStarts, rowidSeeks, type Search, Searches } from './searches.ts'
 import { withPlainLoops } from './subroutines.ts'
 
@@ -39,14 +40,11 @@ export interface Cascade {
 }
 
 /** Returns the plan of a statement that is not always quick; null if it has none. */
-export function findAccessPlan(
-  all: readonly Program[],
-  hasTrigger: (table: string) => boolean,
-): AccessPlan | null {
+export function findAccessPlan(all: readonly Program[], schema: SchemaFacts): AccessPlan | null {
   if (!hasKnownSteps(all)) return null
   const { programs, scans } = withoutOrphanSearches(all)
   try {
-    return scans > 0 ? planOfInsert(programs) : planOfSearches(programs, hasTrigger)
+    return scans > 0 ? planOfInsert(programs) : planOfSearches(programs, schema)
   } catch (error) {
     if (error === unknownCode) return null
     throw error
@@ -68,10 +66,7 @@ function planOfInsert(programs: readonly Program[]): AccessPlan | null {
   return { searches: [], nests: [], parents, cascade: null, isLinear: false }
 }
 
-function planOfSearches(
-  programs: readonly Program[],
-  hasTrigger: (table: string) => boolean,
-): AccessPlan {
+function planOfSearches(programs: readonly Program[], schema: SchemaFacts): AccessPlan {
   const main = withPlainLoops(programs[0] ?? [])
   if (main.some(({ p4 }) => p4.startsWith('randomblob('))) throw unknownCode
   const flow = new ControlFlow(main)
@@ -94,7 +89,7 @@ function planOfSearches(
     searches: seeks.map((seek) => ({ search: searches.of(seek), loops: loops.around(seek) })),
     nests,
     parents: [],
-    cascade: programs.length > 1 ? cascadeOf(programs, deleted(), hasTrigger) : null,
+    cascade: programs.length > 1 ? cascadeOf(programs, deleted(), schema) : null,
     isLinear: !hasScan && loops.ends.every((end) => visitsRowsOnce(flow, loops, end)),
   }
 }
@@ -123,13 +118,16 @@ function isSetOfValues({ opcode, p2, p4 }: Instruction): boolean {
 function cascadeOf(
   programs: readonly Program[],
   deleted: readonly Search[],
-  hasTrigger: (table: string) => boolean,
+  schema: SchemaFacts,
 ): Cascade {
   const [main = [], ...actions] = programs
   const updates = (program: Program): boolean =>
     program.some((step) => step.opcode === 'Insert' && tableOf(program, step) !== undefined)
   const tables = programs.flat().flatMap(({ table }) => table ?? [])
-  if (deleted.length === 0 || updates(main) || tables.some(hasTrigger)) throw unknownCode
+  // An index may cover only a part of a composite key, so that each parent visits all children.
+  const isUnbounded = (table: string): boolean =>
+    schema.hasTrigger(table) || schema.childKeys(table).some(({ isComposite }) => isComposite)
+  if (deleted.length === 0 || updates(main) || tables.some(isUnbounded)) throw unknownCode
   for (const program of actions) {
     const loops = program.filter(
       (step) => /Next$|^Prev$/.test(step.opcode) && tableOf(program, step),

@@ -59,11 +59,14 @@ class Probe {
   isShort({ searches, nests, parents, cascade }: AccessPlan): boolean {
     const rounds = nests.map((loops) => this.#roundsOf(loops))
     if (sum(rounds) > roundsMax) return false
+    const mostRounds = Math.max(0, ...rounds)
     // Each row could receive the parameters.
-    if (Math.max(0, ...rounds) * lengthOfLongValues(this.#values) > bytesMax) return false
-    const bytes = searches.map(
-      ({ search, loops }) => this.#roundsOf(loops) * this.#measure(search).bytesPerKey,
-    )
+    if (mostRounds * lengthOfLongValues(this.#values) > bytesMax) return false
+    const bytes = searches.map(({ search, loops }) => {
+      const { rowsPerKey, bytesPerKey } = this.#measure(search)
+      // Each round of an inner loop can read a row again, as a join does.
+      return bytesPerKey * Math.max(this.#roundsOf(loops), mostRounds / Math.max(1, rowsPerKey))
+    })
     if (sum(bytes) > visitedBytesMax) return false
     if (cascade !== null) {
       for (const search of new Set(cascade.deleted)) {
@@ -189,19 +192,20 @@ class Probe {
   /** Reads a column of rows that are known to be small. */
   #read(table: string, column: string, rowids: readonly SqlValue[]): readonly SqlValue[] {
     const { rowid, primaryKey, isKeyRowid } = this.#schema.table(table)
+    if (rowid === null) throw tooMuch
     if (isKeyRowid && column === primaryKey) return rowids
     const sql = `SELECT ${quotedName(column)} FROM ${quotedName(table)} WHERE ${rowid} = ?`
     return rowids.map((one) => this.#query(sql, [one])[0]?.[0] ?? null)
   }
 
-  /** Finds the rows of one key. Fails for a table without rowid. */
+  /** Finds the rows of one key. In a table without rowid, their rowids are null. */
   #find(table: string, index: IndexFacts | null, key: readonly SqlValue[]): Found {
     // The key of an index can end with the rowid, which is left out.
-    const count = Math.min(key.length, (index?.fields.length ?? 2) - 1)
-    const rows = this.#query(
-      this.#schema.searchSql(table, index, count, rowsMax + 1),
-      key.slice(0, count),
-    )
+    const values = key.slice(0, (index?.fields.length ?? 2) - 1)
+    const search = this.#schema.search(table, index, values.length, rowsMax)
+    if (search.wasCrowded && this.#query(search.excessSql, values).length > 0) throw tooMuch
+    const rows = this.#query(search.sizesSql, values)
+    search.wasCrowded = rows.length > rowsMax
     return {
       rowids: rows.map(([rowid = null]) => rowid),
       bytes: sum(rows.map(([, bytes]) => Number(bytes))),

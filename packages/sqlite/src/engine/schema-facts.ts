@@ -4,7 +4,8 @@ import { rowidOf } from './rowids.ts'
 import { memoized } from './sql-text.ts'
 
 export interface TableFacts {
-  readonly rowid: string
+  /** A name of the rowid; null for a table without one. */
+  readonly rowid: string | null
   /** The names of the stored columns, in the order of a record's fields. */
   readonly fields: readonly string[]
   /** The column of the primary key; null if that key has several columns, or does not exist. */
@@ -32,6 +33,16 @@ export interface ForeignKey {
   readonly isComposite: boolean
 }
 
+/** The queries that measure the rows of one key, up to a limit. */
+export interface SearchQueries {
+  /** Returns the rowid and the size of each row, and one more row than the limit at most. */
+  readonly sizesSql: string
+  /** Returns a row if the key exceeds the limit. It is much faster, since it reads no values. */
+  readonly excessSql: string
+  /** Whether the last key has exceeded the limit, which makes it likely for the next one. */
+  wasCrowded: boolean
+}
+
 const indexQuery = `SELECT s.name, s.tbl_name FROM sqlite_schema s, pragma_index_list(s.tbl_name) i
   WHERE s.rootpage = ? AND i.name = s.name AND NOT i.partial`
 const foreignKeysQuery = `SELECT key."table", s.name, key."from", key."to", key.on_delete, key.seq
@@ -43,7 +54,7 @@ export class SchemaFacts {
   readonly #tables = new Map<string, TableFacts>()
   readonly #indexes = new Map<string, IndexFacts | null>()
   readonly #childKeys = new Map<string, ForeignKey[]>()
-  readonly #searches = new Map<string, string>()
+  readonly #searches = new Map<string, SearchQueries>()
   #foreignKeys: ForeignKey[] | undefined
   #tablesWithTriggers: Set<string> | undefined
 
@@ -68,20 +79,16 @@ export class SchemaFacts {
     })
   }
 
-  /** Returns a query for the rowid and the size of the rows with a key of `count` values. */
-  searchSql(table: string, index: IndexFacts | null, count: number, limit: number): string {
+  /** Returns the queries for the rows with a key of `count` values. */
+  search(table: string, index: IndexFacts | null, count: number, limit: number): SearchQueries {
     return memoized(this.#searches, `${count} ${limit} ${index?.name ?? table}`, () => {
       const { rowid, bytesSql } = this.table(table)
-      const select = `SELECT ${rowid}, ${bytesSql} FROM ${quotedName(table)}`
-      if (count === 0) return `${select} NOT INDEXED LIMIT ${limit}`
-      if (index === null) return `${select} WHERE ${rowid} = ?`
-      // Unlike `=`, `IS` also counts the rows that a statement finds with `IS ?` and null.
-      const conditions = index.fields.slice(0, count).map(({ name, collation }) => {
-        if (name === null) throw new Error('an index on an expression cannot be measured')
-        return `${quotedName(name)} IS ? COLLATE ${quotedName(collation)}`
-      })
-      const where = conditions.join(' AND ')
-      return `${select} INDEXED BY ${quotedName(index.name)} WHERE ${where} LIMIT ${limit}`
+      const rows = `FROM ${quotedName(table)} ${this.#conditionSql(table, index, count)}`
+      return {
+        sizesSql: `SELECT ${rowid ?? 'NULL'}, ${bytesSql} ${rows} LIMIT ${limit + 1}`,
+        excessSql: `SELECT 1 ${rows} LIMIT 1 OFFSET ${limit}`,
+        wasCrowded: false,
+      }
     })
   }
 
@@ -93,6 +100,17 @@ export class SchemaFacts {
         .map(([name]) => String(name).toLowerCase()),
     )
     return this.#tablesWithTriggers.has(table.toLowerCase())
+  }
+
+  #conditionSql(table: string, index: IndexFacts | null, count: number): string {
+    if (count === 0) return 'NOT INDEXED'
+    if (index === null) return `WHERE ${this.table(table).rowid} = ?`
+    // Unlike `=`, `IS` also counts the rows that a statement finds with `IS ?` and null.
+    const conditions = index.fields.slice(0, count).map(({ name, collation }) => {
+      if (name === null) throw new Error('an index on an expression cannot be measured')
+      return `${quotedName(name)} IS ? COLLATE ${quotedName(collation)}`
+    })
+    return `INDEXED BY ${quotedName(index.name)} WHERE ${conditions.join(' AND ')}`
   }
 
   #readTable(table: string): TableFacts {
@@ -107,8 +125,9 @@ export class SchemaFacts {
       .map(quotedName)
       .map((name) => `iif(typeof(${name}) IN ('text', 'blob'), octet_length(${name}), 8)`)
     const keyIndex = this.prepare("SELECT 1 FROM pragma_index_list(?) WHERE origin = 'pk'")
+    const hasRowid = this.prepare('SELECT 1 FROM pragma_table_list(?) WHERE NOT wr').get(table)
     return {
-      rowid: rowidOf(this, table),
+      rowid: hasRowid ? rowidOf(this, table) : null,
       fields,
       primaryKey: key === undefined || secondKey !== undefined ? null : String(key[0]),
       isKeyRowid: keyIndex.get(table) === undefined,

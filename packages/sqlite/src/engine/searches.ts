@@ -61,14 +61,10 @@ export class Searches {
   readonly #flow: ControlFlow
   /** The search of each seek; null while it is being read, since a key can depend on itself. */
   readonly #bySeek = new Map<Instruction, Search | null>()
-  /** The columns of these tables can change after they were measured. */
-  readonly #writtenTables: ReadonlySet<string | undefined>
   #walksLeft = walksMax
 
   constructor(flow: ControlFlow) {
     this.#flow = flow
-    const inserts = flow.program.filter(({ opcode }) => opcode === 'Insert')
-    this.#writtenTables = new Set(inserts.map((step) => flow.openOf(step).table))
   }
 
   /** Returns the search that begins with a seek. */
@@ -151,9 +147,12 @@ export class Searches {
     // Registers can be copied in a circle, or along very many paths.
     if (depth > depthMax || --this.#walksLeft < 0) throw unknownCode
     const writers = this.#flow.lastBefore(step, (one) => writes(one, register))
-    return writers.flatMap((writer) =>
-      writer === null ? nullSource : this.#writtenBy(writer, register, depth + 1),
-    )
+    return writers.flatMap((writer) => {
+      if (writer === null) return nullSource
+      // An insert checks that its rowid is free, which a new one always is.
+      const isFree = writer.opcode === 'NewRowid' && step.opcode === 'NotExists'
+      return isFree && writer.p1 === step.p1 ? [] : this.#writtenBy(writer, register, depth + 1)
+    })
   }
 
   #writtenBy(writer: Instruction, register: number, depth: number): Source[] {
@@ -193,12 +192,19 @@ export class Searches {
     if (opcode === 'OpenEphemeral') return this.#intermediateValues(read, depth)
     if (opcode === 'OpenPseudo') return this.#sortedValues(read, depth)
     const isField = read.opcode === 'Column'
-    if (table === undefined || (isField && this.#writtenTables.has(table))) throw unknownCode
+    if (table === undefined || (isField && this.#followsWrite(read, table))) throw unknownCode
     return this.under(read).map((search): Source => {
       if (search === null) return nullSource
       if (!isField) return { kind: 'rowid', search }
       return { kind: 'field', search, rootPage, position: read.p2 }
     })
+  }
+
+  /** Whether a step can run after a write to a table, which can change the measured rows. */
+  #followsWrite(step: Instruction, table: string): boolean {
+    const isWrite = (one: Instruction): boolean =>
+      one.opcode === 'Insert' && this.#flow.openOf(one).table === table
+    return this.#flow.lastBefore(step, isWrite).some((last) => last !== null)
   }
 
   /** Follows a value through an intermediate result, such as the list of `IN`. */

@@ -185,6 +185,42 @@ test.each<[string, boolean]>([
   expect(isQuick(sql, [])).toBe(expected)
 })
 
+const keyedTables = `
+  CREATE TABLE jobs (id TEXT PRIMARY KEY, queue, runs); CREATE INDEX by_queue ON jobs (queue);
+  CREATE TABLE roles (team, user, role, PRIMARY KEY (team, user)) WITHOUT ROWID;
+  CREATE INDEX by_user ON roles (user);
+  INSERT INTO jobs SELECT id, author, body FROM posts;
+  INSERT INTO roles SELECT id, author, body FROM posts`
+
+test.each([
+  'SELECT * FROM roles WHERE user = ?',
+  'UPDATE roles SET role = 1 WHERE user = ?',
+  'DELETE FROM roles WHERE user = ?',
+  'UPDATE jobs SET runs = 1 WHERE id = (SELECT id FROM jobs WHERE queue = ? LIMIT 1)',
+  'UPDATE jobs SET runs = 1 WHERE id IN (SELECT id FROM jobs WHERE queue = ? LIMIT 1) RETURNING *',
+  "INSERT INTO jobs VALUES ('new', 9, (SELECT max(runs) FROM jobs WHERE queue = ?))",
+  'INSERT INTO comments (id, text) VALUES (999, (SELECT max(body) FROM posts WHERE author = ?))',
+  'INSERT INTO posts (id, body) VALUES (999, (SELECT max(body) + 1 FROM posts WHERE author = ?))',
+])('%s is quick only for few small rows', (sql) => {
+  expect([1, 3, 4].map((key) => isQuick(sql, [key], keyedTables))).toEqual([true, false, false])
+})
+
+test('a key with few rows is quick after one with many', () => {
+  const connection = open()
+  const statement = connection.query('SELECT * FROM posts WHERE author = ?')
+  const results = [4, 4, 1, 4, 3].map((author) => connection.isQuick(statement, [author]))
+  expect(results).toEqual([false, false, true, false, false])
+})
+
+test('a cascade through a part of a composite key has no estimate', () => {
+  const connection = open(`CREATE TABLE teams (id INTEGER PRIMARY KEY);
+    CREATE TABLE projects (team INTEGER REFERENCES teams ON DELETE CASCADE, id INTEGER,
+      PRIMARY KEY (team, id));
+    CREATE TABLE tasks (team INTEGER, id INTEGER, project INTEGER, PRIMARY KEY (team, id),
+      FOREIGN KEY (team, project) REFERENCES projects ON DELETE CASCADE)`)
+  expect(connection.write('DELETE FROM teams WHERE id = ?').cost).toBe(null)
+})
+
 test('null finds no rows with `=`, and has no children', () => {
   expect(isQuick('SELECT * FROM posts WHERE editor = ?', [null])).toBe(true)
   expect(isQuick(removeUser, [3], 'DELETE FROM posts WHERE id = 4')).toBe(true)
@@ -243,6 +279,24 @@ test.each<[string, string, unknown[], string?]>([
     'SELECT u.mentor FROM posts p CROSS JOIN users u ON u.id = p.author WHERE p.author = ?',
     [4],
     'DELETE FROM posts WHERE id > 60; UPDATE users SET mentor = zeroblob(1e5)',
+  ],
+  [
+    'a large outer row that a join repeats',
+    'SELECT u.mentor, p.id FROM users u CROSS JOIN posts p ON p.author = u.id WHERE u.id = ?',
+    [4],
+    'DELETE FROM posts WHERE id > 60; UPDATE users SET mentor = zeroblob(1e5)',
+  ],
+  [
+    'a key from a table without rowid',
+    'SELECT * FROM roles r CROSS JOIN posts p ON p.author = r.role WHERE r.user = ?',
+    [1],
+    `${keyedTables}; UPDATE roles SET role = 4`,
+  ],
+  [
+    'a key that it has written itself',
+    `UPDATE users SET mentor = 4 + (SELECT count(*) FROM users u CROSS JOIN posts p
+      ON p.author = u.mentor WHERE u.id = 1 AND p.id > users.id) WHERE id IN (1, 2)`,
+    [],
   ],
   [
     'the nulls of an outer join as keys',
