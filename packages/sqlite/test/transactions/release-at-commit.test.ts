@@ -25,7 +25,7 @@ async function open() {
   })
   const tx = await distant.begin()
   await tx.run(insert, ['first'])
-  return { leader, clock, tx }
+  return { leader, clock, tx, distant }
 }
 
 test.each(['a client', 'a lagging follower'])('%s continues right after a commit', async (kind) => {
@@ -40,6 +40,16 @@ test.each(['a client', 'a lagging follower'])('%s continues right after a commit
   expect(waitedMs).toBeLessThan(150)
   expect(await next).toEqual({ texts: 'first' })
   await committed
+})
+
+test("a client's next callback begins after its caller has seen the commit", async () => {
+  const { tx, distant } = await open()
+  const events: string[] = []
+  const next = distant.transaction(() => events.push('next callback'))
+  await tx.commit()
+  events.push('committed')
+  await next
+  expect(events).toEqual(['committed', 'next callback'])
 })
 
 test('the holder keeps the lock for its second attempt after a conflict', async () => {
