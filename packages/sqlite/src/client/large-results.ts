@@ -76,6 +76,10 @@ const routesWithFeature = new WeakSet<Route>()
 const probesMax = 4
 const probePauseMs = 250
 
+/** After a failed activation, commits do not pause for this long, since they block other writes. */
+const noPauseMs = 10_000
+const lastFailureAt = new WeakMap<Route, number>()
+
 /**
  * Activates the feature that the commit of a large result needs, or throws. The leader cannot look
  * into a commit in pieces, and a commit without the feature would fail as a mere conflict.
@@ -84,13 +88,16 @@ export async function requireLargeResults(route: Route, limits: OperationSetting
   if (routesWithFeature.has(route)) return
   const deadline = startDeadline(route, limits)
   const send = () => route.propose(encode(probe()), deadline.settings).catch(asNotApplied)
+  const { runtime } = route
+  const mayPause = runtime.now() >= (lastFailureAt.get(route) ?? -Infinity) + noPauseMs
   let response = await send()
   for (let sent = 1; sent < probesMax && errorCodeOf(response) === 'CONFLICT'; sent++) {
-    if (deadline.leftMs <= 2 * probePauseMs) break
+    if (!mayPause || deadline.leftMs <= 2 * probePauseMs) break
     await deadline.pause(probePauseMs)
     response = await send()
   }
   if (errorCodeOf(response) === 'CONFLICT') {
+    lastFailureAt.set(route, runtime.now())
     const problem = 'a transaction that writes cannot read more than 1 MiB in one query yet'
     const remedy = 'for the first one, all members must be up, and run Kontiki 0.7 or later'
     const missing = (await route.missingMembers?.()) ?? ''

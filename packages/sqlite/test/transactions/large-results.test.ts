@@ -104,6 +104,23 @@ test('without the feature, the commit is not sent', async () => {
   expect(await readAndWrite(copy.db)).toHaveLength(25)
 })
 
+test('without the feature, a program that falls back to pages commits, and soon', async () => {
+  const copy = await open()
+  copy.features = copy.features.filter((name) => name !== revision4)
+  const job = () =>
+    copy.db.transaction(async (tx) => {
+      const rows = await tx.all(page).catch(async (error) => {
+        if (error.code !== 'TOO_LARGE') throw error
+        const half = `${page} WHERE id % 2 = ?`
+        return [...(await tx.all(half, [0])), ...(await tx.all(half, [1]))]
+      })
+      await tx.run('INSERT INTO log VALUES (?)', [rows.length])
+    })
+  await job()
+  expect(await copy.clock.timeOf(job())).toBeLessThan(250)
+  expect(await copy.db.all('SELECT n FROM log')).toEqual([{ n: 25 }, { n: 25 }])
+})
+
 test('the commit waits a moment for a member that has missed the first activation', async () => {
   const copy = await open()
   copy.features = copy.features.filter((name) => name !== revision4)
