@@ -15,6 +15,8 @@ const schema = `
   CREATE TABLE answers (question REFERENCES [say "when"]);
   CREATE VIRTUAL TABLE words USING fts5 (text);
   CREATE TABLE notes (word REFERENCES words_content);
+  CREATE TABLE Albums (id INTEGER PRIMARY KEY);
+  CREATE TABLE Photos (album REFERENCES Albums);
   CREATE TABLE requests (id);
   CREATE VIEW departures AS SELECT 1 AS id;
   CREATE TRIGGER leave INSTEAD OF INSERT ON departures BEGIN DELETE FROM users; END;
@@ -22,6 +24,7 @@ const schema = `
   INSERT INTO users VALUES (1, 'ada'); INSERT INTO logins VALUES ('ada');
   INSERT INTO posts VALUES (1, 1, 0); INSERT INTO comments VALUES (1);
   INSERT INTO "say ""when""" VALUES (1); INSERT INTO answers VALUES (1);
+  INSERT INTO Albums VALUES (1); INSERT INTO Photos VALUES (1);
   INSERT INTO words VALUES ('raft'); INSERT INTO notes VALUES (1)`
 
 async function runWithoutKeys(copy: SimulatedCopy, statements: readonly string[]): Promise<void> {
@@ -69,6 +72,7 @@ test.each([
   ['logins', 'DROP INDEX by_email'],
   ['answers', 'DELETE FROM "say ""when"""'],
   ['notes', 'DELETE FROM words'],
+  ['Photos', 'DELETE FROM albums'],
 ])('a key of %s is broken by %s', async (table, script) => {
   const copy = new SimulatedCopy({ migrations: [schema] })
   const broken = `breaks a foreign key of ${table}`

@@ -132,8 +132,10 @@ test('the commit waits a moment for a member that has missed the first activatio
   expect(usesRevision4(copy)).toBe(true)
 })
 
-test.each([1, 25])('a change of row %i of a large result is a conflict', async (id) => {
+// Row 26 is short, and so comes after the last full chunk.
+test.each([1, 25, 26])('a change of row %i of a large result is a conflict', async (id) => {
   const copy = await open()
+  await copy.write("INSERT INTO articles VALUES (26, 'short')")
   const tx = await copy.db.begin()
   await tx.all(page)
   await tx.run(note)
