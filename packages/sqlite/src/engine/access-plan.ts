@@ -8,7 +8,7 @@
  */
 import { hasKnownSteps, type Instruction, openOf, readEffects, tableOf } from './bytecode.ts'
 import { ControlFlow, unknownCode } from './control-flow.ts'
-import { type Loop, Loops } from './loops.ts'
+import { isAutoincrement, type Loop, Loops } from './loops.ts'
 import { breaksKey, withoutOrphanSearches } from './orphan-searches.ts'
 import type { SchemaFacts } from './schema-facts.ts'
 import { indexSeeks, rangeStarts, rowidSeeks, type Search, Searches } from './searches.ts'
@@ -73,15 +73,19 @@ function planOfSearches(programs: readonly Program[], schema: SchemaFacts): Acce
   const searches = new Searches(flow)
   const loops = new Loops(flow, searches)
   const nests = loops.ends.map((end) => loops.around(end))
-  // AUTOINCREMENT reads `sqlite_sequence`, which has one row for each such table.
   const isOnTable = (step: Instruction): boolean =>
-    (flow.openOf(step).table ?? 'sqlite_sequence') !== 'sqlite_sequence'
+    flow.openOf(step).table !== undefined && !isAutoincrement(flow, step)
   // The check of a foreign key only looks for the parent's rowid, and reads no row.
   const checksParent = ({ opcode, p2 }: Instruction): boolean =>
     opcode === 'NotExists' && main[p2]?.opcode === 'FkCounter'
   const seeks = main
     .filter(({ opcode }) => rowidSeeks.test(opcode) || rangeStarts.test(opcode))
     .filter((seek) => isOnTable(seek) && !checksParent(seek))
+  const hasUnmeasuredRows = (step: Instruction): boolean =>
+    (seeks.includes(step) && readsOwnWrites(flow, step)) ||
+    (step.opcode === 'NoConflict' && schema.table(flow.openOf(step).table ?? '').rowid === null)
+  if (main.some((step) => hasUnmeasuredRows(step) && loops.around(step).length > 0))
+    throw unknownCode
   const deletes = main.filter((step) => step.opcode === 'Delete' && isOnTable(step))
   const deleted = () => deletes.flatMap((step) => searches.under(step).flatMap((one) => one ?? []))
   const hasScan = seeks.some((seek) => searches.of(seek).keys.length === 0)
@@ -92,6 +96,11 @@ function planOfSearches(programs: readonly Program[], schema: SchemaFacts): Acce
     cascade: programs.length > 1 ? cascadeOf(programs, deleted(), schema) : null,
     isLinear: !hasScan && loops.ends.every((end) => visitsRowsOnce(flow, loops, end)),
   }
+}
+
+/** Whether a subquery can find what its statement has written, and so make the rows grow. */
+function readsOwnWrites(flow: ControlFlow, seek: Instruction): boolean {
+  return flow.openOf(seek).opcode === 'OpenRead' && flow.followsWrite(seek)
 }
 
 /** Whether a loop's rounds stay below the number of its rows, even if other loops repeat it. */

@@ -89,6 +89,14 @@ export class ControlFlow {
     return found
   }
 
+  /** Whether a step can run after a write to the table of its cursor. */
+  followsWrite(step: Instruction): boolean {
+    const { table } = this.openOf(step)
+    const isWrite = (one: Instruction): boolean =>
+      /^(Idx)?Insert$/.test(one.opcode) && this.openOf(one).table === table
+    return this.lastBefore(step, isWrite).some((last) => last !== null)
+  }
+
   #addEdges(step: Instruction): void {
     const { at, opcode, p1, p2, p3 } = step
     const add = (from: number, to: number): void => append(this.#predecessors, to, from)

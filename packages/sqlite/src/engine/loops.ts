@@ -8,10 +8,23 @@ export type Loop =
   /** One round for each row that one key of the search finds. */
   | { readonly kind: 'search'; readonly search: Search }
   /** One round for each row of an intermediate result. Each insert has the loops around it. */
-  | { readonly kind: 'intermediate'; readonly inserts: readonly (readonly Loop[])[] }
+  | {
+      readonly kind: 'intermediate'
+      readonly inserts: readonly (readonly Loop[])[]
+      /** The searches whose loops supply those rows. */
+      readonly sources: ReadonlySet<Search>
+    }
 
 /** The loops in a subroutine's callers are not around it, so it may not repeat such work. */
 const cursorWork = /Seek|Next|Prev|Count$|Insert|NotExists|RowSet|Yield|Delete|Program/
+
+/**
+ * Whether a step belongs to AUTOINCREMENT, which reads `sqlite_sequence` before the statement
+ * starts. The first instruction jumps to that code. The table has one row for each such table.
+ */
+export function isAutoincrement(flow: ControlFlow, step: Instruction): boolean {
+  return step.at >= (flow.program[0]?.p2 ?? 0) && flow.openOf(step).table === 'sqlite_sequence'
+}
 
 /** Its methods throw `unknownCode` for a loop whose number of rounds they cannot bound. */
 export class Loops {
@@ -60,8 +73,7 @@ export class Loops {
     const { program } = this.#flow
     const { at, opcode, p2 } = step
     if (opcode === 'Gosub' || jumpTargets(step).every((target) => target > at)) return false
-    // AUTOINCREMENT reads `sqlite_sequence`, which has one row for each such table.
-    if (/Next$|^Prev$/.test(opcode)) return this.#flow.openOf(step).table !== 'sqlite_sequence'
+    if (/Next$|^Prev$/.test(opcode)) return !isAutoincrement(this.#flow, step)
     // At its LIMIT, GROUP BY jumps back to set a flag, and returns from its subroutine.
     if (program[p2]?.opcode === 'Integer' && program[p2 + 1]?.opcode === 'Return') return false
     if (opcode !== 'Goto') throw unknownCode
@@ -107,6 +119,10 @@ export class Loops {
   #intermediate(inserts: readonly Instruction[], outer: readonly Instruction[]): Loop {
     const innerLoops = (insert: Instruction): Loop[] =>
       this.endsAround(insert).flatMap((end) => (outer.includes(end) ? [] : this.of(end)))
-    return { kind: 'intermediate', inserts: inserts.map(innerLoops) }
+    const loops = inserts.map(innerLoops)
+    const sources = loops
+      .flat()
+      .flatMap((loop) => (loop.kind === 'search' ? [loop.search] : [...loop.sources]))
+    return { kind: 'intermediate', inserts: loops, sources: new Set(sources) }
   }
 }

@@ -1,6 +1,6 @@
 /**
  * Measures the rows that a statement's `AccessPlan` reaches with its parameters. Each query has a
- * limit and reads only the headers of rows, so the measurement itself is always short.
+ * limit and reads only the headers of rows, so the measurement itself is short.
  */
 import type { AccessPlan, Cascade } from './access-plan.ts'
 import { quotedName } from './driver.ts'
@@ -59,13 +59,14 @@ class Probe {
   isShort({ searches, nests, parents, cascade }: AccessPlan): boolean {
     const rounds = nests.map((loops) => this.#roundsOf(loops))
     if (sum(rounds) > roundsMax) return false
-    const mostRounds = Math.max(0, ...rounds)
     // Each row could receive the parameters.
-    if (mostRounds * lengthOfLongValues(this.#values) > bytesMax) return false
+    if (Math.max(0, ...rounds) * lengthOfLongValues(this.#values) > bytesMax) return false
     const bytes = searches.map(({ search, loops }) => {
-      const { rowsPerKey, bytesPerKey } = this.#measure(search)
-      // Each round of an inner loop can read a row again, as a join does.
-      return bytesPerKey * Math.max(this.#roundsOf(loops), mostRounds / Math.max(1, rowsPerKey))
+      const reads = Math.max(
+        this.#roundsOf(loops),
+        ...nests.map((nest) => this.#readsIn(nest, search)),
+      )
+      return reads * this.#measure(search).bytesPerKey
     })
     if (sum(bytes) > visitedBytesMax) return false
     if (cascade !== null) {
@@ -86,6 +87,14 @@ class Probe {
       product *= Math.max(1, rounds)
     }
     return product
+  }
+
+  /** Returns how often nested loops can read each row of a search, or a value made from them. */
+  #readsIn(nest: readonly Loop[], search: Search): number {
+    const takesTurns = nest.some((loop) =>
+      loop.kind === 'search' ? loop.search === search : loop.sources.has(search),
+    )
+    return this.#roundsOf(nest) / (takesTurns ? Math.max(1, this.#measure(search).rowsPerKey) : 1)
   }
 
   #countRounds(loop: Loop): number {
@@ -121,6 +130,7 @@ class Probe {
   }
 
   #findsEachKey(parent: Search): boolean {
+    if (this.#schema.table(parent.table).rowid === null) return false
     return this.#combinationsOf(parent.keys).every((key) => {
       return (
         key[0] === null || this.#find(parent.table, this.#indexOf(parent), key).rowids.length > 0

@@ -49,6 +49,7 @@ const keyLoads =
 const realAffinity = 'E'.charCodeAt(0)
 const depthMax = 20
 const walksMax = 5000
+const guardsMax = 8
 
 const nullSource: Source = { kind: 'constant', value: null }
 
@@ -126,6 +127,7 @@ export class Searches {
         .every((last) => last === guard)
     return program
       .filter(({ opcode, at, p2 }) => opcode === 'Ne' && at < seek.at && seek.at < p2)
+      .slice(0, guardsMax)
       .filter((guard) => isConstant(guard.p1) && isConstant(guard.p3) && isOnEachPath(guard))
       .map((guard) => [guard.p1, guard.p3].map((register) => this.#sourcesOf(guard, register, 0)))
       .filter((operands) => operands.every(({ length }) => length === 1))
@@ -192,19 +194,12 @@ export class Searches {
     if (opcode === 'OpenEphemeral') return this.#intermediateValues(read, depth)
     if (opcode === 'OpenPseudo') return this.#sortedValues(read, depth)
     const isField = read.opcode === 'Column'
-    if (table === undefined || (isField && this.#followsWrite(read, table))) throw unknownCode
+    if (table === undefined || (isField && this.#flow.followsWrite(read))) throw unknownCode
     return this.under(read).map((search): Source => {
       if (search === null) return nullSource
       if (!isField) return { kind: 'rowid', search }
       return { kind: 'field', search, rootPage, position: read.p2 }
     })
-  }
-
-  /** Whether a step can run after a write to a table, which can change the measured rows. */
-  #followsWrite(step: Instruction, table: string): boolean {
-    const isWrite = (one: Instruction): boolean =>
-      one.opcode === 'Insert' && this.#flow.openOf(one).table === table
-    return this.#flow.lastBefore(step, isWrite).some((last) => last !== null)
   }
 
   /** Follows a value through an intermediate result, such as the list of `IN`. */

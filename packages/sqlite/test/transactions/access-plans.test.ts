@@ -205,6 +205,12 @@ test.each([
   expect([1, 3, 4].map((key) => isQuick(sql, [key], keyedTables))).toEqual([true, false, false])
 })
 
+test('one large row among many small ones is quick if it is read once', () => {
+  const setUp =
+    'DELETE FROM posts WHERE id > 90; UPDATE posts SET body = zeroblob(1e5) WHERE id = 9'
+  expect(isQuick('SELECT * FROM posts WHERE author = ? ORDER BY body', [4], setUp)).toBe(true)
+})
+
 test('a key with few rows is quick after one with many', () => {
   const connection = open()
   const statement = connection.query('SELECT * FROM posts WHERE author = ?')
@@ -285,6 +291,39 @@ test.each<[string, string, unknown[], string?]>([
     'SELECT u.mentor, p.id FROM users u CROSS JOIN posts p ON p.author = u.id WHERE u.id = ?',
     [4],
     'DELETE FROM posts WHERE id > 60; UPDATE users SET mentor = zeroblob(1e5)',
+  ],
+  [
+    'one large value among small ones, which it copies into many rows',
+    "UPDATE posts SET body = (SELECT mentor FROM users WHERE +email = 'ada') WHERE author = ?",
+    [4],
+    'DELETE FROM posts WHERE id > 24; UPDATE users SET mentor = zeroblob(1e5) WHERE id = 1',
+  ],
+  [
+    'a subquery that reads its own writes',
+    'UPDATE users SET mentor = (SELECT group_concat(mentor) FROM users u WHERE u.id <= users.id)',
+    [],
+  ],
+  [
+    'conflicts in a table without rowid',
+    `INSERT INTO roles SELECT id, 3, 0 FROM users WHERE true
+      ON CONFLICT DO UPDATE SET role = length(role || 'x')`,
+    [],
+    keyedTables,
+  ],
+  [
+    'a missing parent without rowid',
+    'INSERT INTO shelves (room) VALUES (?) RETURNING id',
+    ['missing'],
+    `CREATE TABLE rooms (id TEXT PRIMARY KEY) WITHOUT ROWID; CREATE UNIQUE INDEX own ON rooms (id);
+      INSERT INTO rooms VALUES ('hall');
+      CREATE TABLE shelves (id INTEGER PRIMARY KEY, room TEXT REFERENCES rooms (id));
+      CREATE TABLE books (shelf REFERENCES shelves)`,
+  ],
+  [
+    'scans of the counters that multiply',
+    'SELECT 1 FROM sqlite_sequence, sqlite_sequence',
+    [],
+    `INSERT INTO sqlite_sequence ${numbers(60)} SELECT i, i FROM n`,
   ],
   [
     'a key from a table without rowid',
