@@ -88,11 +88,12 @@ describe.each([
   })
 
   test('an upsert that inserts no row succeeds, and keeps the id of its entity', async () => {
-    const source = await openBlog()
+    const source = await openBlog(new Copy().db, { token: { type: String, generated: 'uuid' } })
     await source.manager.insert('user', [{ name: 'a' }, { name: 'b' }])
     const admins = ['a', 'b'].map((name) => ({ name, isAdmin: true }))
     await source.manager.upsert('user', admins, ['name'])
     expect(await source.manager.countBy('user', { isAdmin: true })).toBe(2)
+    expect(admins.map((admin: Untyped) => admin.id)).toEqual([undefined, undefined])
     const insert = source.createQueryBuilder().insert().into('user')
     await insert.values({ name: 'a' }).orIgnore().execute()
     const renamed = { id: 2, name: 'c' }
@@ -100,7 +101,7 @@ describe.each([
       manager.upsert('user', renamed, ['id']),
     )
     expect(identifiers).toEqual([{ id: 2 }])
-    expect(renamed).toEqual({ id: 2, name: 'c', created: expect.any(Date) })
+    expect(renamed).toMatchObject({ id: 2, name: 'c', created: expect.any(Date) })
     expect(await namesIn(source)).toEqual(['a', 'c'])
   })
 

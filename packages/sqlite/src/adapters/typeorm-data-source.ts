@@ -16,9 +16,9 @@ import {
 } from './typeorm-runner.ts'
 import {
   type GeneratingDriver,
-  generatePlaceholderIds,
-  keepOwnIds,
+  generateTemporaryIds,
   type MergingManager,
+  mergeTemporaryIds,
 } from './typeorm-upserts.ts'
 
 interface Options {
@@ -143,7 +143,7 @@ function dataSourceClass(typeorm: Typeorm, migrations: MigrationScope): Typeorm[
     }
 
     override createEntityManager(runner?: object): MergingManager {
-      return keepOwnIds(super.createEntityManager(runner))
+      return mergeTemporaryIds(super.createEntityManager(runner))
     }
   }
 }
@@ -154,7 +154,7 @@ function connectDriver(context: RunnerContext & { readonly dataSource: DataSourc
   const ownRunner = driver.createQueryRunner()
   checkFunctions(ownRunner, ['recreateTable', 'beforeMigration', 'loadPragmaRecords'])
   const Runner = runnerClass(ownRunner.constructor as RunnerClass, context)
-  generatePlaceholderIds(driver)
+  generateTemporaryIds(driver)
   Object.assign(driver, {
     queryRunner: undefined,
     databaseConnection: nativeConnection(),

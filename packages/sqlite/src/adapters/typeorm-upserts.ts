@@ -1,17 +1,24 @@
 /**
- * The ids that TypeORM gives to entities after an insert that has added no row, such as an upsert.
+ * Lets an insert of TypeORM succeed although it has added no row, as an upsert may.
  *
- * TypeORM computes them from the last inserted rowid, and throws if an entity then lacks an id.
- * SQLite reports the rowid of an earlier, unrelated insert, but Kontiki reports 0. So such entities
- * get negative ids, which are no more wrong than SQLite's. An entity that has an id keeps it.
+ * TypeORM computes the entities' ids from the last inserted rowid, and then selects their default
+ * values by those ids. It throws if an entity has none. SQLite reports the rowid of an earlier,
+ * unrelated insert, but Kontiki reports 0. So an entity without an id gets a negative one, until
+ * TypeORM merges the result of that query into it.
  */
 
+interface Column {
+  readonly isGenerated: boolean
+  readonly generationStrategy?: string
+  setEntityValue(entity: object, value: unknown): void
+}
+
+interface Metadata {
+  getInsertionReturningColumns(): readonly Column[]
+}
+
 export interface GeneratingDriver {
-  createGeneratedMap(
-    metadata: object,
-    lastRowid: unknown,
-    ...position: number[]
-  ): object | undefined
+  createGeneratedMap(metadata: Metadata, lastRowid: unknown, ...place: number[]): object | undefined
 }
 
 export interface MergingManager {
@@ -19,23 +26,36 @@ export interface MergingManager {
   hasId(target: unknown, entity: object): boolean
 }
 
-const placeholders = new WeakSet<object>()
+/** The generated values with a temporary id, each with the column of that id. */
+const offeredIds = new WeakMap<object, Column>()
+/** The entities and generated values that lose their id at their next merge. */
+const temporaryIds = new WeakMap<object, Column>()
 
-export function generatePlaceholderIds(driver: GeneratingDriver): void {
+export function generateTemporaryIds(driver: GeneratingDriver): void {
   const create = driver.createGeneratedMap.bind(driver)
-  driver.createGeneratedMap = (metadata, lastRowid, ...position) => {
-    if (lastRowid !== 0) return create(metadata, lastRowid, ...position)
-    const ids = create(metadata, -1, ...position)
-    if (ids !== undefined) placeholders.add(ids)
-    return ids
+  driver.createGeneratedMap = (metadata, lastRowid, ...place) => {
+    const columns = lastRowid === 0 ? metadata.getInsertionReturningColumns() : []
+    const id = columns.find(({ generationStrategy }) => generationStrategy === 'increment')
+    const selectsDefaults = columns.some(({ isGenerated }) => !isGenerated)
+    if (id === undefined || !selectsDefaults) return create(metadata, lastRowid, ...place)
+    const values = create(metadata, -1, ...place) ?? {}
+    offeredIds.set(values, id)
+    return values
   }
 }
 
-export function keepOwnIds(manager: MergingManager): MergingManager {
+export function mergeTemporaryIds(manager: MergingManager): MergingManager {
   const merge = manager.merge.bind(manager)
   manager.merge = (target, entity, ...sources) => {
-    const wanted = sources.filter((one) => !placeholders.has(one) || !manager.hasId(target, entity))
-    return merge(target, entity, ...wanted)
+    temporaryIds.get(entity)?.setEntityValue(entity, undefined)
+    temporaryIds.delete(entity)
+    const [values = {}] = sources
+    const id = offeredIds.get(values)
+    if (id === undefined) return merge(target, entity, ...sources)
+    temporaryIds.set(values, id)
+    if (manager.hasId(target, entity)) return entity
+    temporaryIds.set(entity, id)
+    return merge(target, entity, ...sources)
   }
   return manager
 }
