@@ -216,3 +216,12 @@ test('a remote client reads more than 1 MiB, as it does without the setting', as
   )
   expect(pages.map((rows: unknown[]) => rows.length)).toEqual([25, 25])
 })
+
+test('a large query of a remote client is not repeated behind a later write', async () => {
+  await db.run('INSERT INTO tags VALUES (zeroblob(2e6))')
+  const drained = open(members.connect()).transaction((tx: Untyped) =>
+    Promise.all([tx('tags'), tx('tags').del()]),
+  )
+  await expect(drained).rejects.toMatchObject({ code: 'TOO_LARGE' })
+  expect(await other.get('SELECT count(*) AS n FROM tags')).toEqual({ n: 1 })
+})

@@ -66,6 +66,8 @@ export class Connection extends HookConnection {
   #earlyLimits: OperationSettings | null = null
   /** The transaction begins after these queries, so that they cannot see its later writes. */
   readonly #earlyQueries = new Set<Promise<Table>>()
+  /** Counts what must follow those queries: statements under the lock, commits and rollbacks. */
+  #laterSteps = 0
 
   /** Makes the next transaction READ COMMITTED. `limits` apply to its queries before the lock. */
   allowEarlyQueries(limits: OperationSettings): void {
@@ -97,6 +99,7 @@ export class Connection extends HookConnection {
       this.#isMigration ||= takesMigrationLock.test(sql)
       this.#state = this.#begin(this.#isMigration ? migrationSettings : {})
     }
+    this.#laterSteps += 1
     const transaction = await this.#state
     // In a transaction, Knex leaves foreign keys on, and dropping the old table would cascade.
     if (rebuildsTable.test(sql) && (await transaction.table('PRAGMA foreign_keys')).rows[0]?.[0]) {
@@ -125,18 +128,19 @@ export class Connection extends HookConnection {
 
   async #queryEarly(sql: string, params: Params, limits: OperationSettings): Promise<Table> {
     const query = this.ready().then((session) => session.table(sql, params, limits))
+    const laterSteps = this.#laterSteps
     this.#earlyQueries.add(query)
     try {
       return await query
     } catch (error) {
       const isTooLarge = error instanceof SqlError && error.code === 'TOO_LARGE'
-      if (!isTooLarge || this.#state === 'idle') throw error
+      if (!isTooLarge || this.#laterSteps !== laterSteps) throw error
     } finally {
       this.#earlyQueries.delete(query)
     }
     // A remote client can fetch a large result only under the write lock.
-    this.#earlyLimits = null
-    return await this.execute(sql, params)
+    if (typeof this.#state === 'string') this.#state = this.#begin({})
+    return await (await this.#state).table(sql, params)
   }
 
   async #begin(settings: TransactionSettings): Promise<OpenTransaction> {
@@ -148,6 +152,7 @@ export class Connection extends HookConnection {
     const state = this.#state
     this.#state = 'idle'
     this.#earlyLimits = null
+    this.#laterSteps += 1
     if (typeof state !== 'string') {
       // A rollback ignores a failed BEGIN, which the first statement has already reported.
       const transaction = await (how === 'commit' ? state : state.catch(() => null))
