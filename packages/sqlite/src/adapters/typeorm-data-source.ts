@@ -17,7 +17,7 @@ import {
 import {
   type GeneratingDriver,
   generateTemporaryIds,
-  type MergingManager,
+  type EntityMerger,
   mergeTemporaryIds,
 } from './typeorm-upserts.ts'
 
@@ -34,7 +34,7 @@ interface Options {
 interface DataSource extends RunnerSource {
   readonly options: Options
   readonly driver: GeneratingDriver & { createQueryRunner(): object }
-  createEntityManager(runner?: object): MergingManager
+  createEntityManager(runner?: object): EntityMerger
   runMigrations(options?: { readonly transaction?: string }): Promise<unknown>
   undoLastMigration(options?: object): Promise<void>
   showMigrations(): Promise<boolean>
@@ -142,7 +142,7 @@ function dataSourceClass(typeorm: Typeorm, migrations: MigrationScope): Typeorm[
       return migrations.run(() => super.synchronize(dropBeforeSync))
     }
 
-    override createEntityManager(runner?: object): MergingManager {
+    override createEntityManager(runner?: object): EntityMerger {
       return mergeTemporaryIds(super.createEntityManager(runner))
     }
   }

@@ -21,7 +21,7 @@ export interface GeneratingDriver {
   createGeneratedMap(metadata: Metadata, lastRowid: unknown, ...place: number[]): object | undefined
 }
 
-export interface MergingManager {
+export interface EntityMerger {
   merge(target: unknown, entity: object, ...sources: object[]): object
   hasId(target: unknown, entity: object): boolean
 }
@@ -44,7 +44,7 @@ export function generateTemporaryIds(driver: GeneratingDriver): void {
   }
 }
 
-export function mergeTemporaryIds(manager: MergingManager): MergingManager {
+export function mergeTemporaryIds(manager: EntityMerger): EntityMerger {
   const merge = manager.merge.bind(manager)
   manager.merge = (target, entity, ...sources) => {
     temporaryIds.get(entity)?.setEntityValue(entity, undefined)
