@@ -64,6 +64,8 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
       - run: git config --global safe.directory "$PWD"
       - run: .ci/run tools more-tools ${{ matrix.stages }}
+        env:
+          ALL_CASES: 1
 
   systems:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
