@@ -1,6 +1,7 @@
 import { defaultServerConditions } from 'vite'
 import { defineConfig } from 'vitest/config'
 import { LongestFirst } from './test/harness/longest-first.ts'
+import './test/harness/typescript.mjs'
 
 // The condition `module` selects files for bundlers, which Node cannot always load.
 const nodeConditions = defaultServerConditions.filter((condition) => condition !== 'module')
@@ -11,14 +12,14 @@ export default defineConfig({
   test: {
     include: ['{test,packages/*/test,course/test}/**/*.test.ts'],
     globalSetup: 'test/harness/whole-run.ts',
-    setupFiles: 'test/harness/file-times.setup.ts',
+    setupFiles: ['test/harness/typescript.mjs', 'test/harness/file-times.setup.ts'],
     // Many tests wait for real processes and timeouts, so that two cores have time for four
     // workers.
     maxWorkers: 4,
-    sequence: { sequencer: LongestFirst },
+    sequence: { sequencer: LongestFirst, setupFiles: 'list' },
     // Files share what they import, which saves a third of the time.
     isolate: false,
-    experimental: { fsModuleCache: true },
+    experimental: { viteModuleRunner: false, nodeLoader: false },
     // Many tests damage a cluster on purpose. Listeners still get its warnings.
     execArgv: ['--disable-warning=KontikiWarning'],
     testTimeout: 180_000,

@@ -99,8 +99,10 @@ else if (!slow && !filter.some((name) => name.includes('.slow'))) {
 }
 
 // The fast tests run much code, but each part only briefly, so V8's inlining costs more time
-// than it saves. With --slow, tests run with V8's defaults, as users' programs do.
-const overrides = slow ? {} : { test: { execArgv: ['--no-turbo-inlining'] } }
+// than it saves. A larger young generation saves garbage collections. With --slow, tests run with
+// V8's defaults, as users' programs do.
+const fastFlags = ['--no-turbo-inlining', '--min-semi-space-size=64', '--max-semi-space-size=64']
+const overrides = slow ? {} : { test: { execArgv: fastFlags } }
 
 await startVitest('test', filter, { ...options, root, reporters: [new Reporter()] }, overrides)
 console.log(`${passed} passed, ${failed} failed${skipped === 0 ? '' : `, ${skipped} skipped`}`)

@@ -4,7 +4,8 @@ import { join } from 'node:path'
 import { beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { provideDriver } from '../../../scripts/sqlite/driver.ts'
 import { Database } from '../src/client/database.ts'
-import * as faults from '../src/client/faults.ts'
+import { decodeQuery } from '../src/engine/commands.ts'
+import { isRequest } from '../src/engine/requests.ts'
 import { openDriver } from '../src/engine/driver.ts'
 import { Engine, internalTablesSql } from '../src/engine/engine.ts'
 import { databaseFeatures } from '../src/engine/features.ts'
@@ -273,16 +274,18 @@ test('a schema that exceeds one result is checked to its end', async () => {
 
 test('a statement that creates nothing does not have the whole schema checked', async () => {
   const create = "CREATE TABLE IF NOT EXISTS log (at DEFAULT (datetime('now')))"
-  const { db } = new Copy({ migrations: [table, create, trigger('1')] })
+  const { db, route } = new Copy({ migrations: [table, create, trigger('1')] })
   await db.ready()
-  const checks = vi.spyOn(faults, 'findFaults')
-  onTestFinished(() => checks.mockRestore())
+  const queries = vi.spyOn(route, 'query')
+  // Only the query for the whole schema has an empty text as its parameter.
+  const hasReadSchema = () =>
+    queries.mock.calls.some(([bytes]) => !isRequest(bytes) && `${decodeQuery(bytes)[1]}` === '')
   await db.run(create)
   await db.transaction((tx) => tx.run(create))
-  expect(checks).not.toHaveBeenCalled()
+  expect(hasReadSchema()).toBe(false)
   const replace = `DROP TRIGGER touch; ${touch.replace('TRIGGER', 'TRIGGER IF NOT EXISTS')}`
   await expect(db.batch(stepsOf(replace))).rejects.toMatchObject(refused)
-  expect(checks).toHaveBeenCalled()
+  expect(hasReadSchema()).toBe(true)
 })
 
 test.each([

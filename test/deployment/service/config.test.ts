@@ -12,12 +12,14 @@ const production = {
   SESSION_SECRET: hex,
 }
 
+let loads = 0
+
 async function configWith(variables: NodeJS.ProcessEnv) {
   onTestFinished(() => void vi.unstubAllEnvs())
   for (const [name, value] of Object.entries({ ...production, ...variables }))
     vi.stubEnv(name, value)
-  vi.resetModules()
-  return (await import(path)).config
+  // A new URL makes Node evaluate the module again.
+  return (await import(`${path}?load=${++loads}`)).config
 }
 
 test.each([
