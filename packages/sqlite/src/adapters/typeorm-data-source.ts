@@ -15,9 +15,9 @@ import {
   runnerClass,
 } from './typeorm-runner.ts'
 import {
+  type EntityMerger,
   type GeneratingDriver,
   generateTemporaryIds,
-  type EntityMerger,
   mergeTemporaryIds,
 } from './typeorm-upserts.ts'
 

@@ -70,6 +70,9 @@ function probe(): Command {
   return ['commit', ['', 0, true], [[call, digestOutcome(firstRow)]]]
 }
 
+/** The transactions that have found the feature inactive, and their repetitions without it. */
+export const withoutLargeResults: WeakSet<object> = new WeakSet()
+
 const routesWithFeature = new WeakSet<Route>()
 
 /** A member that is busy, or has just started, can miss an activation. The caller has the lock. */
