@@ -103,6 +103,9 @@ describe.each([
     expect(identifiers).toEqual([{ id: 2 }])
     expect(renamed).toMatchObject({ id: 2, name: 'c', created: expect.any(Date) })
     expect(await namesIn(source)).toEqual(['a', 'c'])
+    const mixed = [{ name: 'a' }, { id: 2, name: 'c' }]
+    await source.manager.upsert('user', mixed, ['name'])
+    expect(mixed.map(({ id }) => id)).toEqual([undefined, 2])
   })
 
   test('refuses a second data source that only has the options of the first', async () => {

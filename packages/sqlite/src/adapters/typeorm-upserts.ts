@@ -47,14 +47,18 @@ export function generateTemporaryIds(driver: GeneratingDriver): void {
 export function mergeTemporaryIds(manager: EntityMerger): EntityMerger {
   const merge = manager.merge.bind(manager)
   manager.merge = (target, entity, ...sources) => {
-    temporaryIds.get(entity)?.setEntityValue(entity, undefined)
-    temporaryIds.delete(entity)
+    const temporaryId = temporaryIds.get(entity)
+    if (temporaryId !== undefined) {
+      // No row has that id, so the source can only be the row of another entity.
+      temporaryId.setEntityValue(entity, undefined)
+      temporaryIds.delete(entity)
+      return entity
+    }
     const [values = {}] = sources
     const id = offeredIds.get(values)
     if (id === undefined) return merge(target, entity, ...sources)
-    temporaryIds.set(values, id)
     if (manager.hasId(target, entity)) return entity
-    temporaryIds.set(entity, id)
+    temporaryIds.set(values, id).set(entity, id)
     return merge(target, entity, ...sources)
   }
   return manager
