@@ -27,7 +27,6 @@ export const libraryVersions: readonly string[] = readdirSync(import.meta.dirnam
 export function installRelease(version: string): string {
   const project = mkdtempSync(join(tmpdir(), 'kontiki-library-'))
   onTestFinished(() => rmSync(project, { recursive: true, force: true }))
-  // Vitest leaves the files below node_modules to Node.
   const folder = join(project, 'node_modules/kontiki')
   mkdirSync(folder, { recursive: true })
   execFileSync('tar', ['-xzf', join(import.meta.dirname, version + suffix), '-C', folder])

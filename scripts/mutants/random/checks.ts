@@ -44,7 +44,7 @@ export async function runChecks(
 ): Promise<Result> {
   const hasSeeds = typeof checks[0] === 'number'
   const words = hasSeeds ? [sibling('run-seeds.js'), ...checks.map(String)] : prepareVitest(tree)
-  const settings = JSON.stringify(vitestSettings(tree, checks, coverage !== undefined))
+  const settings = JSON.stringify(vitestSettings(checks, coverage !== undefined))
   // A killed seed leaves its databases behind, so they go into the folder of the measurement.
   const temporary = hasSeeds ? { TMPDIR: join(tree, '..') } : {}
   const env = { MUTANTS_COVERAGE: coverage, MUTANTS_VITEST: settings, ...temporary }
@@ -63,17 +63,16 @@ export async function runChecks(
   return { kind: 'failed', suspects: suspects.length > 0 ? suspects : checks }
 }
 
-function vitestSettings(tree: string, files: readonly Check[], hasCoverage: boolean): object {
+function vitestSettings(files: readonly Check[], hasCoverage: boolean): object {
+  const setupFiles = ['test/harness/typescript.mjs', sibling('test-setup.js')]
   return {
     include: files,
-    ...(hasCoverage ? { setupFiles: [sibling('test-setup.js')] } : { bail: 1 }),
+    ...(hasCoverage ? { setupFiles } : { bail: 1 }),
     ...{ maxWorkers: 1, silent: true, reporters: ['json'], outputFile: report },
-    // The node_modules of the copy has links to the caches of the repository.
-    experimental: { fsModuleCache: true, fsModuleCachePath: join(tree, '../modules') },
   }
 }
 
-/** Returns the command of Vitest. Its configuration is constant, as it is a key of the cache. */
+/** Writes the configuration of Vitest, and returns its command. */
 function prepareVitest(tree: string): string[] {
   const lines = [
     `import usual from './vitest.config.ts'`,
