@@ -97,10 +97,11 @@ describe.each([
     const insert = source.createQueryBuilder().insert().into('user')
     await insert.values({ name: 'a' }).orIgnore().execute()
     const renamed = { id: 2, name: 'c' }
-    const { identifiers } = await source.transaction((manager: Untyped) =>
+    const { identifiers, generatedMaps } = await source.transaction((manager: Untyped) =>
       manager.upsert('user', renamed, ['id']),
     )
     expect(identifiers).toEqual([{ id: 2 }])
+    expect(source.manager.merge('user', { id: 2 }, generatedMaps[0])).toHaveProperty('created')
     expect(renamed).toMatchObject({ id: 2, name: 'c', created: expect.any(Date) })
     expect(await namesIn(source)).toEqual(['a', 'c'])
     const mixed = [{ name: 'a' }, { id: 2, name: 'c' }]

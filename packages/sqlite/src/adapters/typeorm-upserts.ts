@@ -57,6 +57,7 @@ export function mergeTemporaryIds(manager: EntityMerger): EntityMerger {
     const [values = {}] = sources
     const id = offeredIds.get(values)
     if (id === undefined) return merge(target, entity, ...sources)
+    offeredIds.delete(values)
     if (manager.hasId(target, entity)) return entity
     temporaryIds.set(values, id).set(entity, id)
     return merge(target, entity, ...sources)
