@@ -84,10 +84,17 @@ test.each<[string, string, unknown[], string?]>([
     'UPDATE customers SET total = zeroblob(300000)',
   ],
   [
-    'a key that the statement itself changes',
+    'many rows for a key from the changed row',
     `UPDATE customers SET total = (SELECT count(*) FROM orders WHERE customer = total)
       WHERE id = ?`,
     [1],
+    'UPDATE customers SET total = 2',
+  ],
+  [
+    'a key that the statement itself changes',
+    `UPDATE customers SET total = 2 + (SELECT count(*) FROM customers first CROSS JOIN orders
+      WHERE first.id = 1 AND customer = first.total AND +day < customers.id) WHERE id IN (?, ?)`,
+    [1, 2],
   ],
   [
     'a trigger',
