@@ -143,7 +143,7 @@ class Probe {
     if (rowids.length === 0) return
     for (const key of this.#schema.childKeys(table)) {
       const column = key.to ?? this.#schema.table(table).primaryKey
-      if (column === null || key.isComposite) throw tooMuch
+      if (column === null) throw tooMuch
       const values = this.#read(table, column, rowids).filter((value) => value !== null)
       for (const index of this.#indexesOf(key, cascade)) {
         for (const value of values) {
