@@ -155,7 +155,17 @@ export const simulatedConditions = {
   },
   "a follower's database has no space": fullDisk('c', false),
   "a follower's log has no space": fullDisk('c', true),
-  "the leader's disk is full": fullDisk('a', false),
+  "the leader's disk is full": {
+    ...fullDisk('a', false),
+    excuses: [
+      staleCopyOf('a'),
+      {
+        lacks: 'log',
+        outcome: /etcdserver: request timed out$/,
+        reason: "etcd's API has no sessions, so it cannot repeat a write during the handover",
+      },
+    ],
+  },
   'a full disk beside a dead member': {
     begin: (service) => fillDisk(service, 'c', true).then(() => service.stop('b')),
     end: (service) => service.start('b').then(() => service.host('c').disk.empty()),
