@@ -52,6 +52,7 @@ jobs:
           path: kontiki-*.tgz
           if-no-files-found: error
 
+  # npm logs in with the job's identity, which each package must name as its trusted publisher.
   publish:
     needs: pack
     runs-on: ubuntu-latest
@@ -66,10 +67,6 @@ jobs:
       - uses: actions/download-artifact@v4
         with:
           name: packages
-      - name: Log in
-        env:
-          NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
-        run: npm config set "$(npm config get registry | cut -d ':' -f 2-):_authToken=$NPM_TOKEN"
       # The optional packages depend on `kontiki`, so it goes first. A repeated run continues with
       # the packages that are still missing.
       - name: Publish

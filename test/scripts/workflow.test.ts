@@ -1,11 +1,18 @@
-/** GitHub's workflow and `.ci/run` name the same stages. */
+/** GitHub's workflows run the stages of `.ci/run`, and publish only a checked tag. */
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import { parse } from 'yaml'
 
 interface Job {
   readonly strategy?: { readonly matrix: { readonly include?: { readonly stages?: string }[] } }
-  readonly steps: { readonly run?: string }[]
+  readonly steps: Step[]
+}
+
+interface Step {
+  readonly name?: string
+  readonly if?: string
+  readonly run?: string
+  readonly env?: Record<string, string>
 }
 
 const read = (path: string) => readFileSync(new URL(`../../${path}`, import.meta.url), 'utf8')
@@ -29,4 +36,14 @@ test('the workflow runs each stage, and names no unknown one', () => {
 test('a pull request runs the stages for changes', () => {
   const required = /^for_changes=\(([^)]*)\)/m.exec(script)?.[1]?.trim().split(/\s+/)
   expect(new Set(stagesOf(jobs.change as Job))).toEqual(new Set(required))
+})
+
+test('a run that does not check its tag is a dry run', () => {
+  const publication = parse(read('.github/workflows/publish.yml')) as { jobs: Record<string, Job> }
+  const steps = Object.values(publication.jobs).flatMap((job) => job.steps)
+  const check = steps.find(({ name }) => name === 'Check the tag')
+  const publish = steps.find(({ run }) => run?.includes('npm publish'))
+  expect(check?.if).toBe("github.event_name == 'push'")
+  expect(publish?.env?.DRY_RUN).toMatch(/^\$\{\{ github\.event_name != 'push' \}\}$/)
+  expect(publish?.run).toContain('--provenance --access public --dry-run="$DRY_RUN"')
 })
