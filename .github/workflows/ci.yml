@@ -52,8 +52,8 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - { node: 24, stages: more-slow }
-          - { node: 20, stages: driver old-driver }
+          - { node: 20, stages: driver more-slow }
+          - { node: 20, stages: driver new-driver }
           - { node: 20, stages: etcd }
           - { node: 20, stages: driver runtimes wine }
           - { node: 24, stages: more-seeds more-node24 }

@@ -17,6 +17,9 @@ const allChecks: CheckName[] = [
 const allRuntimes = Object.keys(runtimes)
 const checkMsMax = 120_000
 
+/** The exit status that `.ci/run` reports as skipped. */
+const skippedStatus = 77
+
 const given = process.argv.slice(2)
 if (!given.every((name) => [...allRuntimes, ...allChecks].includes(name))) {
   console.error(`usage: npm run runtimes -- [RUNTIME...] [CHECK...]
@@ -105,4 +108,5 @@ for (const name of chosen(allRuntimes)) {
   print(name, version, ...results)
 }
 console.log(`${counts.ok} passed, ${counts.FAILED} failed, ${counts.skipped} skipped`)
-process.exitCode = counts.FAILED > 0 ? 1 : 0
+if (counts.FAILED > 0) process.exitCode = 1
+else if (counts.skipped > 0) process.exitCode = skippedStatus

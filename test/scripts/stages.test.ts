@@ -15,11 +15,14 @@ function stagesFor(purpose: string): string[] {
   return list.trim().split(/\s+/)
 }
 
-/** Runs stages whose only work is a call of npm, which ends at once with the given status. */
-function runWithStatus(status: number, stages: string[]) {
+/**
+ * Runs stages whose only work is a call of npm, which prints the output and ends with the status.
+ */
+function runWithStatus(status: number, stages: string[], output = '') {
   const folder = mkdtempSync(join(tmpdir(), 'kontiki-stages-'))
   onTestFinished(() => rmSync(folder, { recursive: true }))
-  writeFileSync(join(folder, 'npm'), `#!/bin/sh\nexit ${status}\n`, { mode: 0o755 })
+  const npm = `#!/bin/sh\necho '${output}'\nexit ${status}\n`
+  writeFileSync(join(folder, 'npm'), npm, { mode: 0o755 })
   const env = { ...process.env, PATH: `${folder}${delimiter}${process.env.PATH}` }
   return spawnSync(join(root, '.ci/run'), stages, { env, encoding: 'utf8' })
 }
@@ -36,6 +39,22 @@ test.for([
   const { status, stdout } = runWithStatus(row.status, row.stages)
   expect(stdout).toMatch(new RegExp(`^${row.stages[0]} +\\d+ s  ${row.result}$`, 'm'))
   expect(status).toBe(row.exit)
+})
+
+test.for([
+  { stage: 'fast', reason: 'zsh is not installed', result: 'ok', exit: 0 },
+  { stage: 'more-slow', reason: 'zsh is not installed', result: 'skipped', exit: 1 },
+  { stage: 'more-slow', reason: 'the service needs Node 24', result: 'ok', exit: 0 },
+])('$stage is $result if it skips a test because $reason', (row, context) => {
+  requireLinux(context, 'bash')
+  const { status, stdout } = runWithStatus(0, [row.stage], `skipped: a test (${row.reason})`)
+  expect(stdout).toMatch(new RegExp(`^${row.stage} +\\d+ s  ${row.result}$`, 'm'))
+  expect(status).toBe(row.exit)
+})
+
+test.for(['node24', 'more-node24', 'new-driver'])('the stage %s uses Node 24', (stage) => {
+  const [, body] = new RegExp(`^stage_${stage}\\(\\) \\{([^]*?)\\}$`, 'm').exec(script) ?? []
+  expect(body).toContain('with_node24 ')
 })
 
 test('a release and its platforms have all stages, except the samples of slow tests', () => {
