@@ -3,7 +3,15 @@
  * once, in the folder `driver`, against the headers of the running Node, and downloads no binary.
  */
 import { execFile } from 'node:child_process'
-import { existsSync, mkdirSync, rmSync, statSync, symlinkSync, writeFileSync } from 'node:fs'
+import {
+  existsSync,
+  mkdirSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  utimesSync,
+  writeFileSync,
+} from 'node:fs'
 import { createRequire } from 'node:module'
 import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
@@ -13,6 +21,12 @@ const workspace = dirname(createRequire(import.meta.url).resolve('@kontiki/sqlit
 const folder = join(workspace, '../../scripts/sqlite/driver')
 const installed = join(folder, 'node_modules/better-sqlite3')
 const compileMsMax = 15 * 60_000
+
+/** The holder of a lock renews it at this interval, however long its work takes on a busy host. */
+const renewalMs = 5000
+
+/** A lock that has not been renewed for this time is left over from a killed process. */
+const abandonedAfterMs = 60_000
 
 /** Returns the folder of better-sqlite3; null if this Node does not need it. */
 export async function provideDriver(): Promise<string | null> {
@@ -36,16 +50,18 @@ export async function provideDriver(): Promise<string | null> {
 /** Runs an installation in one process at a time, because test files run in parallel. */
 export async function withLock<Result>(lock: string, work: () => Promise<Result>): Promise<Result> {
   await waitFor(`no other process has ${lock}`, () => takeLock(lock), compileMsMax)
+  const renewal = setInterval(() => utimesSync(lock, new Date(), new Date()), renewalMs)
   try {
     return await work()
   } finally {
+    clearInterval(renewal)
     rmSync(lock, { recursive: true })
   }
 }
 
 function takeLock(path: string): boolean {
   const since = statSync(path, { throwIfNoEntry: false })?.mtimeMs ?? Date.now()
-  if (Date.now() - since > compileMsMax / 2) rmSync(path, { recursive: true })
+  if (Date.now() - since > abandonedAfterMs) rmSync(path, { recursive: true })
   mkdirSync(path)
   return true
 }
