@@ -17,12 +17,14 @@ function stagesFor(purpose: string): string[] {
 
 /**
  * Runs stages whose only work is a call of npm, which prints the output and ends with the status.
+ * The script takes its Node for version 24.
  */
 function runWithStatus(status: number, stages: string[], output = '') {
   const folder = mkdtempSync(join(tmpdir(), 'kontiki-stages-'))
   onTestFinished(() => rmSync(folder, { recursive: true }))
   const npm = `#!/bin/sh\necho '${output}'\nexit ${status}\n`
   writeFileSync(join(folder, 'npm'), npm, { mode: 0o755 })
+  writeFileSync(join(folder, 'node'), '#!/bin/sh\necho v24.0.0\n', { mode: 0o755 })
   const env = { ...process.env, PATH: `${folder}${delimiter}${process.env.PATH}` }
   return spawnSync(join(root, '.ci/run'), stages, { env, encoding: 'utf8' })
 }
@@ -50,6 +52,13 @@ test.for([
   const { status, stdout } = runWithStatus(0, [row.stage], `skipped: a test (${row.reason})`)
   expect(stdout).toMatch(new RegExp(`^${row.stage} +\\d+ s  ${row.result}$`, 'm'))
   expect(status).toBe(row.exit)
+})
+
+test.for(['release', 'platforms'])('%s refuses at once to run on Node 24', (command, context) => {
+  requireLinux(context, 'bash')
+  const { status, stdout, stderr } = runWithStatus(0, [command])
+  expect([status, stdout]).toEqual([2, ''])
+  expect(stderr).toContain(`start '${command}' with Node 20`)
 })
 
 test.for(['node24', 'more-node24', 'new-driver'])('the stage %s uses Node 24', (stage) => {
