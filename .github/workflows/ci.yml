@@ -31,8 +31,8 @@ jobs:
           - { node: 24, stages: scopes }
           - { node: 20, stages: tools driver slow samples }
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-node@v4
+      - uses: actions/checkout@v6
+      - uses: actions/setup-node@v6
         with:
           node-version: ${{ matrix.node }}
           cache: npm
@@ -60,7 +60,7 @@ jobs:
           - { node: 24, stages: more-scopes docs }
           - { node: 24, stages: pods }
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - uses: mamba-org/setup-micromamba@v2
       - run: git config --global safe.directory "$PWD"
       - run: .ci/run tools more-tools ${{ matrix.stages }}
@@ -76,8 +76,8 @@ jobs:
       matrix:
         system: [windows-latest, macos-latest]
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-node@v4
+      - uses: actions/checkout@v6
+      - uses: actions/setup-node@v6
         with:
           node-version: 24
           cache: npm
