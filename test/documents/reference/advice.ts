@@ -47,7 +47,8 @@ const kontikiError: Advice = {
 const storeError: Advice = {
   noSpace: `The store has reached its quota.
     [Delete keys, or raise the quota](../operations/troubleshooting.md#a-full-store).
-    A channel's \`publish\` is [refused earlier](channels.md#space).`,
+    A queue's [\`add\`](queues.md#a-full-store) and a channel's [\`publish\`](channels.md#space)
+    are refused before the store is full.`,
   compacted: `The store no longer has the history of this revision, for example because a watch
     was too slow, or the cluster was restored. Read the keys again, and open a new watch.
     A channel's subscriber should reload its state, and subscribe again.`,
@@ -221,7 +222,7 @@ export const processWarnings: Advice = {
     that action awaits the call. Lock once, in the outer function, with a list of names.`,
   KONTIKI_NO_LEADER: `A member, or a client's \`ready()\`, has had no leader for 10 seconds. Check
     that a majority of the members run and reach each other, with the same secret. For a client,
-    check its addresses too.`,
+    check its addresses too. [\`kontiki explain\`](../operations/troubleshooting.md) shows why.`,
   KONTIKI_CONSOLE_WAITS: `A worker called \`serveConsole\`, which resolves only in the process
     that runs the member. Do not await the call in workers.`,
   KONTIKI_HELPER_DELAYED: `The system lacks descriptors, processes or memory for a helper process of

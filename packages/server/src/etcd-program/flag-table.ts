@@ -34,7 +34,7 @@ const generalRows = {
   ],
   'auto-compaction-retention': [
     'TIME',
-    'how long the history is kept; 0 keeps all (until the quota needs the room)',
+    'how long the history is kept; 0 keeps all (default: until the store is full)',
   ],
   'auto-compaction-mode': [
     'MODE',
