@@ -1,5 +1,5 @@
-/** The hook with which Node loads TypeScript in tests. It also rewrites syntax that Node lacks. */
-import { readFileSync } from 'node:fs'
+/** The hooks that load TypeScript in tests. They also rewrite syntax that Node lacks. */
+import { existsSync, readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { transformSync } from 'rolldown/utils'
 
@@ -9,6 +9,13 @@ const settings = {
   typescript: { onlyRemoveTypeImports: true },
   jsx: { importSource: 'preact' },
   sourcemap: true,
+}
+
+/** The sources import some modules by the URL of the compiled file, which only the build has. */
+export function resolve(specifier, context, nextResolve) {
+  const isCompiledName = /^file:.*\/packages\/\w+\/src\/.*\.js$/.test(specifier)
+  const source = isCompiledName ? specifier.replace(/\.js$/, '.ts') : null
+  return nextResolve(source !== null && existsSync(new URL(source)) ? source : specifier, context)
 }
 
 export function load(url, context, nextLoad) {

@@ -12,5 +12,5 @@ if (!globalThis[isRegistered]) {
   const hooks = new URL('./typescript-hooks.mjs', import.meta.url).href
   // Before Node 22.15, hooks can only run in a thread of their own.
   if (Module.registerHooks === undefined) Module.register(hooks)
-  else Module.registerHooks({ load: (await import(hooks)).load })
+  else Module.registerHooks({ ...(await import(hooks)) })
 }

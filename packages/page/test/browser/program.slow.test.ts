@@ -4,14 +4,16 @@ import { type ConsoleAuditEvent, serveConsole } from '@kontiki/server/internal/p
 import { defineDatabase } from '@kontiki/sqlite'
 import { openStore } from 'kontiki'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
+import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
 import { waitFor } from '../../../../test/harness/waiting.ts'
 import { type Browser, startBrowser } from './browser.ts'
 
 let browser: Browser
 
 beforeAll(async () => {
+  await provideDriver()
   browser = await startBrowser()
-})
+}, 900_000)
 
 afterAll(() => browser?.close())
 
