@@ -19,6 +19,8 @@ describe.each([2 * hourMs, -2 * hourMs])('a clock that is %i ms ahead', (ms) => 
         // The other member must not lead for ever.
         cluster.partition([follower])
         await cluster.run(1000)
+        // Nor must the same member win each election. After a restart, it begins to wait anew.
+        if (round % 2 === 1) cluster.restart(leader)
         cluster.heal()
       })
       roles.add(cluster.leader === leader)
