@@ -1,5 +1,14 @@
 /** `backup`, `restore` and `recover` are killed after each file operation, and are repeated. */
-import { cpSync, existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
+import { hash } from 'node:crypto'
+import {
+  cpSync,
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { defineDatabase } from '@kontiki/sqlite'
@@ -117,23 +126,31 @@ test('backup', { timeout: timeoutMs }, async () => {
   const args = ['backup', 'saved/backup', '--servers', addresses.a]
   mkdirSync(path('saved'))
   let count = 0
+  // Most interruptions leave the former backup, whose content is restored only once.
+  const backups = new Map<string, Buffer>()
+  const keepBackup = (): void => {
+    const content = readFileSync(path('saved/backup'))
+    backups.set(hash('sha256', content), content)
+  }
   const store = await open('new')
   try {
     await run(args)
     // The file is the former backup or the new one, but never a part.
     while (await isKilled(args, count + 1)) {
-      cpSync(path('saved/backup'), path(`kept-${count++}`))
+      count += 1
+      keepBackup()
       await run(args)
       expect(readdirSync(path('saved'))).toEqual(['backup'])
-      cpSync(path('saved/backup'), path(`repeated-${count - 1}`))
+      keepBackup()
     }
   } finally {
     await store.close()
   }
   expect(count).toBeGreaterThan(3)
-  for (const name of readdirSync(place.folder).filter((one) => /^(kept|repeated)-/.test(one))) {
+  for (const content of backups.values()) {
     remove('new')
-    await run(['restore', name, ...restore.slice(2)])
+    writeFileSync(path('kept'), content)
+    await run(['restore', 'kept', ...restore.slice(2)])
     await expectAllData('new')
   }
 })
