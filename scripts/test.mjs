@@ -30,7 +30,9 @@ class Reporter extends DefaultReporter {
     else if (slow) this.log(`${module.state()}: ${relative(root, module.moduleId)}`)
     // An interrupted run never reaches its report.
     for (const test of slow ? module.children.allTests('failed') : []) {
-      for (const { stack, diff = '', cause } of test.result().errors) {
+      for (const { message, stack = '', diff = '', cause } of test.result().errors) {
+        // The stack of a timeout lacks its message.
+        if (!stack.includes(message)) this.log(message)
         this.log(`${stack}\n${diff}`)
         if (cause?.stack !== undefined) this.log(`Caused by: ${cause.stack}`)
       }
