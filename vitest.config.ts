@@ -12,7 +12,11 @@ export default defineConfig({
   test: {
     include: ['{test,packages/*/test,course/test}/**/*.test.ts'],
     globalSetup: 'test/harness/whole-run.ts',
-    setupFiles: ['test/harness/typescript.mjs', 'test/harness/file-times.setup.ts'],
+    setupFiles: [
+      'test/harness/typescript.mjs',
+      'test/harness/file-times.setup.ts',
+      'test/harness/one-at-a-time.setup.ts',
+    ],
     // Many tests wait for real processes and timeouts, so that two cores have time for four
     // workers.
     maxWorkers: 4,

@@ -47,9 +47,13 @@ export async function provideDriver(): Promise<string | null> {
   })
 }
 
-/** Runs an installation in one process at a time, because test files run in parallel. */
-export async function withLock<Result>(lock: string, work: () => Promise<Result>): Promise<Result> {
-  await waitFor(`no other process has ${lock}`, () => takeLock(lock), compileMsMax)
+/** Runs work in one process at a time, because test files run in parallel. */
+export async function withLock<Result>(
+  lock: string,
+  work: () => Promise<Result>,
+  waitMsMax: number = compileMsMax,
+): Promise<Result> {
+  await waitFor(`no other process has ${lock}`, () => takeLock(lock), waitMsMax, 250)
   const renewal = setInterval(() => utimesSync(lock, new Date(), new Date()), renewalMs)
   try {
     return await work()

@@ -1,31 +1,29 @@
 /** The order of the test files. A long file that starts last would leave the other workers idle. */
 import { BaseSequencer, type TestSpecification } from 'vitest/node'
+import { isBusyCluster } from './busy-clusters.ts'
 
 /**
  * Vitest knows the times of files only after a first run. The test of memory also needs a new
  * worker: each of its garbage collections would visit what earlier files have left.
  */
-const first = [
+export const first: readonly string[] = [
   'store-api/memory.slow',
-  'degraded/thread.slow',
+  'commands/interrupted.slow',
   'documents/installation.slow',
-  'commands/torture.slow',
-  'etcd-program/procedures.slow',
-  'releases/migration.slow',
   'documents/package.slow',
-  'documents/frameworks.slow',
-  'commands/repair.slow',
-  'etcd-program/import.slow',
-  'discovery/deployments.slow',
-  'discovery/platform.slow',
-  'deployment/pm2.slow',
-  'degraded/real.slow',
+  'commands/sim.slow',
   'degraded/simulated.slow',
-  'scripts/sqlite.slow',
+  'etcd-program/procedures.slow',
+  'replica/correct-deploys.slow',
+  'testing/test/programs.slow',
+  'deployment/replay.slow',
   'documents/test-runners.slow',
+  'documents/frameworks.slow',
+  'library/damaged-copies.slow',
 ]
 
 function rankOf({ moduleId }: TestSpecification): number {
+  if (isBusyCluster(moduleId)) return first.length + 1
   const at = first.findIndex((name) => moduleId.endsWith(`/${name}.test.ts`))
   return at < 0 ? first.length : at
 }
