@@ -1,5 +1,6 @@
 /** `npm run sqlite` in small sizes. */
-import { execFileSync } from 'node:child_process'
+import { execFile } from 'node:child_process'
+import { promisify } from 'node:util'
 import { beforeAll, expect, test } from 'vitest'
 import { provideDriver } from '../../scripts/sqlite/driver.ts'
 import { Program } from '../harness/running.ts'
@@ -7,7 +8,7 @@ import { root } from '../tidy/tree.ts'
 
 beforeAll(async () => {
   await provideDriver()
-  execFileSync('npm', ['run', 'build:scripts'], { cwd: root, stdio: 'pipe' })
+  await promisify(execFile)('npm', ['run', 'build:scripts'], { cwd: root })
 }, 900_000)
 
 test.each(['bank 10', 'drizzle 5', 'large 40 3000', 'backfill 3', 'restarts 1'])(

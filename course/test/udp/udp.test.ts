@@ -42,7 +42,8 @@ const x = Uint8Array.of(120)
 test.for(['127.0.0.1', '::1'])(
   'beside a peer at %s, only the own address is bound',
   async (peer, { skip }) => {
-    skip(!hasLoopbackAliases || (peer === '::1' && !hasIPv6))
+    skip(!hasLoopbackAliases, 'needs further loopback addresses')
+    skip(peer === '::1' && !hasIPv6, 'needs IPv6')
     const [port, peerPort] = (await freePorts(2)) as [number, number]
     const self = server('127.0.0.1', port)
     const transport = new UdpTransport(self.id, [self, server(peer, peerPort)])
