@@ -16,7 +16,7 @@ export const mutantsOfMachinesOnDisk = [
   {
     name: 'results-forgotten-too-early',
     file: runner,
-    replace: 'this.#port.sync(this.host.snapshotIndex, done)',
+    replace: 'this.#port.sync(host.snapshotIndex, done)',
     by: 'this.#port.sync(this.#storedIndex, done)',
     bug: 'results are deleted before the snapshot with their sessions is durable',
     overrides,

@@ -4,7 +4,8 @@ import { join } from 'node:path'
 import { beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { provideDriver } from '../../../scripts/sqlite/driver.ts'
 import { waitFor } from '../../../test/harness/waiting.ts'
-import { openDatabase } from '../src/index.ts'
+import { Replica } from '../../kontiki/src/replica/index.ts'
+import { connectDatabase, openDatabase } from '../src/index.ts'
 import { DatabaseFile } from '../src/member/database-file.ts'
 import { newFolder } from './copy.ts'
 import { Members } from './members.ts'
@@ -64,4 +65,46 @@ test('a member writes while a repair has closed its file', async () => {
   await waitFor('the repair', () => writes.length > 0)
   expect(await writes[0]).toMatchObject({ changes: 1 })
   expect(await a.all('SELECT x FROM t')).toEqual([{ x: 0 }])
+})
+
+test('a query that fails after a repair has begun does not stop the member', async () => {
+  const members = new Members()
+  onTestFinished(() => members.close())
+  const [, , founder] = await members.openAll({ migrations })
+  // A restarted member has a replica at once, so it has not needed a placeholder for its status.
+  await founder.close()
+  const c = await members.open(2, { migrations })
+  await c.ready()
+  const events: string[] = []
+  c.server.on('error', ({ message }) => events.push(message))
+  c.server.on('warning', ({ code }) => events.push(code))
+
+  const client = connectDatabase({ servers: c.server.address, timeoutMs: 60_000 })
+  onTestFinished(() => client.close())
+  onTestFinished(() => void vi.restoreAllMocks())
+  let failQuery: ((error: Error) => void) | undefined
+  const { read } = DatabaseFile.prototype
+  vi.spyOn(DatabaseFile.prototype, 'read').mockImplementation(function (
+    this: DatabaseFile,
+    ...all
+  ) {
+    const [[sql]] = all
+    if (sql !== 'SELECT x FROM t' || failQuery !== undefined) return read.apply(this, all)
+    return new Promise((_, reject) => {
+      failQuery = reject
+    })
+  })
+  const rows = client.all('SELECT x FROM t', [], { consistency: 'stale' }).catch((error) => error)
+  await waitFor('the query', () => failQuery !== undefined)
+
+  const { retire } = Replica.prototype
+  vi.spyOn(Replica.prototype, 'retire').mockImplementationOnce(function (this: Replica, begin) {
+    retire.call(this, begin)
+    c.server.status()
+    failQuery?.(Object.assign(new Error('the file was deleted'), { code: 'SQLITE_NOTADB' }))
+  })
+  rmSync(join(members.folder, 'c/machines/main/1.sqlite'))
+  await waitFor('the end of the repair', () => events.some((one) => /REPAIRED|failed/.test(one)))
+  expect(events).toContain('REPAIRED')
+  expect(await rows).toEqual([])
 })
