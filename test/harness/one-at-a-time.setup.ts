@@ -10,7 +10,7 @@ const cache = join(import.meta.dirname, '../../node_modules/.cache')
 const waitMsMax = 2 * 3_600_000
 
 if (isBusyCluster(expect.getState().testPath ?? '')) {
-  const { withLock } = await import('../../scripts/sqlite/driver.ts')
+  const { withLock } = await import('../../scripts/process-lock.ts')
   mkdirSync(cache, { recursive: true })
   aroundAll((runFile) => withLock(join(cache, 'busy-cluster.lock'), runFile, waitMsMax), waitMsMax)
 }

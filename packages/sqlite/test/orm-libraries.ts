@@ -5,7 +5,8 @@ import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import { provideDriver, withLock } from '../../../scripts/sqlite/driver.ts'
+import { withLock } from '../../../scripts/process-lock.ts'
+import { provideDriver } from '../../../scripts/sqlite/driver.ts'
 
 // biome-ignore lint/suspicious/noExplicitAny: the libraries are installed only for these tests
 export type Untyped = any
