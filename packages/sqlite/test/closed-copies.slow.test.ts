@@ -75,9 +75,10 @@ test('a query that fails after a repair has begun does not stop the member', asy
   await founder.close()
   const c = await members.open(2, { migrations })
   await c.ready()
-  const events: string[] = []
-  c.server.on('error', ({ message }) => events.push(message))
-  c.server.on('warning', ({ code }) => events.push(code))
+  const errors: string[] = []
+  const warnings: string[] = []
+  c.server.on('error', ({ message }) => errors.push(message))
+  c.server.on('warning', ({ code }) => warnings.push(code))
 
   const client = connectDatabase({ servers: c.server.address, timeoutMs: 60_000 })
   onTestFinished(() => client.close())
@@ -98,13 +99,15 @@ test('a query that fails after a repair has begun does not stop the member', asy
   await waitFor('the query', () => failQuery !== undefined)
 
   const { retire } = Replica.prototype
-  vi.spyOn(Replica.prototype, 'retire').mockImplementationOnce(function (this: Replica, begin) {
+  const retiring = vi.spyOn(Replica.prototype, 'retire')
+  retiring.mockImplementationOnce(function (this: Replica, begin) {
     retire.call(this, begin)
     c.server.status()
     failQuery?.(Object.assign(new Error('the file was deleted'), { code: 'SQLITE_NOTADB' }))
   })
   rmSync(join(members.folder, 'c/machines/main/1.sqlite'))
-  await waitFor('the end of the repair', () => events.some((one) => /REPAIRED|failed/.test(one)))
-  expect(events).toContain('REPAIRED')
+  await waitFor('the end of the repair', () => warnings.includes('REPAIRED') || errors.length > 0)
+  expect(retiring).toHaveBeenCalled()
+  expect(errors).toEqual([])
   expect(await rows).toEqual([])
 })
