@@ -1,4 +1,4 @@
-/** A lock between the processes of one checkout. It is a folder that only its holder can create. */
+/** A lock between the processes of one checkout. The process that creates its folder holds it. */
 import { mkdirSync, rmSync, statSync, utimesSync } from 'node:fs'
 import { waitFor } from '@kontiki/testing/internal/process'
 

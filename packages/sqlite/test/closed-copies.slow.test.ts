@@ -70,9 +70,9 @@ test('a member writes while a repair has closed its file', async () => {
 test('a query that fails after a repair has begun does not stop the member', async () => {
   const members = new Members()
   onTestFinished(() => members.close())
-  const [, , founder] = await members.openAll({ migrations })
+  const [, , beforeRestart] = await members.openAll({ migrations })
   // A restarted member has a replica at once, so it has not needed a placeholder for its status.
-  await founder.close()
+  await beforeRestart.close()
   const c = await members.open(2, { migrations })
   await c.ready()
   const errors: string[] = []
