@@ -12,19 +12,16 @@ export const limits: Readonly<Record<string, Readonly<Record<string, string>>>> 
     nameBytesMax: "a server's name | 1 to {} bytes",
   },
   'kontiki/src/client/congestion-window.ts': {
-    initialWeight: 'after an idle second | {} log entries',
+    initialWeight: 'the limit is {} log entries',
     initialBytes: 'small writes of single keys, or {}.',
-    replicationShare: 'the writes in flight | {} of `timeoutMs`',
   },
   'kontiki/src/client/options.ts': { requestBytesMax: 'a command | {}, of which' },
-  'kontiki/src/disk/spare-descriptors.ts': { spareDescriptors: 'continues with {} descriptors' },
   'kontiki/src/library/discovery-options.ts': { clusterSizeMax: 'voters with `discover` | {};' },
   'kontiki/src/library/look-up.ts': { lookUpTimeoutMs: 'a look-up of `discover` | {},' },
   'kontiki/src/machines/state-record.ts': {
     encodedBytesMax: 'the result of `state()` | {} or',
     compressedBytesMax: 'and {} after compression',
   },
-  'kontiki/src/replica/queries.ts': { longQueriesMax: 'that one server works on | {} |' },
   'kontiki/src/replica/snapshot-downloads.ts': {
     openSnapshotsMax: 'backups that run at once | {};',
   },
@@ -54,7 +51,6 @@ export const limits: Readonly<Record<string, Readonly<Record<string, string>>>> 
     memoryPerQuotaByte: 'plus {} times its quota',
     quotaBytesMin: '| less | {} |',
   },
-  'kontiki/src/store-api/queues/bulk.ts': { pendingAddsMax: '`addAll` has in flight | {},' },
   'kontiki/src/store-api/queues/endings.ts': { length: 'and its `errors` | {} characters' },
   'kontiki/src/store-api/queues/settings.ts': {
     nameBytesMax: 'the id of a job | 1 to {} bytes',
@@ -99,21 +95,6 @@ export const limits: Readonly<Record<string, Readonly<Record<string, string>>>> 
     buffersBytesMax: 'and unread responses | {},',
   },
   'kontiki/src/wire/client-codec.ts': { forwardedBytesMax: 'raise it up to {};' },
-  'server/src/console/keys.ts': { historyMax: '; {} earlier values' },
-  'server/src/console/locks.ts': {
-    locksMax: '| locks | {},',
-    shownWaitersMax: 'with {} waiters each',
-    leasesMax: 'The console searches {} leases',
-    keysOfLeaseMax: 'and {} keys of each lease',
-  },
-  'server/src/console/sql.ts': {
-    rowsMax: 'the SQL prompt | {} rows',
-    cellLengthMax: 'and {} characters of a value',
-    timeoutMs: 'A query has {},',
-  },
-  'server/src/console/tasks.ts': {
-    keysMax: 'those in the first {} keys',
-  },
   'server/src/etcd-program/adjustments.ts': {
     largestRequestBytes: '`--watch-progress-notify-interval` | {};',
     intervalDaysMax: '; {} days | a warning',
@@ -125,10 +106,6 @@ export const limits: Readonly<Record<string, Readonly<Record<string, string>>>> 
   'server/src/etcd/http/monitoring.ts': { connectionsMax: 'the metrics port | {},' },
   'server/src/etcd/index.ts': { defaultCallsMax: 'calls on a connection | {},' },
   'server/src/etcd/protocol/json.ts': { requestsMax: 'and {} requests of a stream' },
-  'server/src/etcd/protocol/responses.ts': {
-    partBytes: 'Each response counts as {} plus',
-    itemBytes: 'plus {} bytes per key',
-  },
   'server/src/etcd/services/alarms.ts': { alarmNamesMax: 'ever raised | about {} |' },
   'server/src/etcd/services/backend.ts': { baseTimeoutMs: 'the time for a write | {} plus' },
   'server/src/etcd/services/watches.ts': { defaultWatchesMax: '| watches | {} per server' },
