@@ -1,4 +1,4 @@
-/** The reference of the core has each input, effect, answer, notice and option of the code. */
+/** The reference of the core names each input, effect, answer and notice, and its defaults. */
 import { defaultOptions } from 'kontiki/raft'
 import { expect, test } from 'vitest'
 import { raftDefaults } from '../../packages/kontiki/src/library/options.ts'
@@ -16,15 +16,13 @@ test('the page names each kind of input and effect', () => {
   expect(names.filter((name) => !page.includes(`\`${name}\``))).toEqual([])
 })
 
-test('the page has the default of each option, unless the settings have the same one', () => {
-  const settings = readText('docs/reference/settings.md')
+test('the page has each default that differs from the library, and only correct defaults', () => {
   const library = new Map(Object.entries(raftOptions(raftDefaults)))
-  const own = Object.entries(defaultOptions).filter(([name, value]) => {
-    return library.get(name) !== value || !settings.includes(`| \`${name}\` |`)
-  })
-  const rows = own.map(([name, value]) => {
-    const shown = typeof value === 'function' ? '' : `${value?.toLocaleString('en') ?? null} `
-    return `| \`${name}\` | ${shown}|`
-  })
-  expect(rows.filter((row) => !page.includes(row))).toEqual([])
+  const defaults = new Map(Object.entries(defaultOptions))
+  const [, options = ''] = /^## Options$(.*?)^## /ms.exec(page) ?? []
+  const rows = [...options.matchAll(/^\| `(\w+)` \| (\w+) \|/gm)]
+  const listed = rows.map(([, name = '']) => name)
+  expect(rows.map(([, , value]) => value)).toEqual(listed.map((name) => `${defaults.get(name)}`))
+  const differing = [...defaults.keys()].filter((name) => library.get(name) !== defaults.get(name))
+  expect(listed).toEqual(expect.arrayContaining(differing))
 })
