@@ -2,13 +2,20 @@
  * The references of the API, the types, the settings and the errors are generated from the sources
  * and their doc comments. `UPDATE=1` rewrites them.
  */
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { readText } from '../tidy/tree.ts'
-import { apiPage } from './reference/api.ts'
-import { errorsPage } from './reference/errors.ts'
-import { expectCurrent } from './reference/markdown.ts'
-import { settingsPage } from './reference/settings.ts'
-import { typesPage } from './reference/types.ts'
+import { apiPage } from '../../scripts/reference/api.ts'
+import { errorsPage } from '../../scripts/reference/errors.ts'
+import { settingsPage } from '../../scripts/reference/settings.ts'
+import { typesPage } from '../../scripts/reference/types.ts'
+import { readText, root } from '../tidy/tree.ts'
+
+/** Expects that a committed page has this text. With `UPDATE=1`, it writes the page first. */
+function expectCurrent(path: string, text: string): void {
+  if (process.env.UPDATE === '1') writeFileSync(join(root, path), text)
+  expect(readText(path), 'UPDATE=1 rewrites the file').toBe(text)
+}
 
 test('the reference of the API is up to date', () => {
   expectCurrent('docs/reference/api.md', apiPage())

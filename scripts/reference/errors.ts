@@ -2,10 +2,10 @@
  * Generates docs/reference/errors.md. The classes, their codes and the doc comments of both come
  * from the source. advice.ts adds what to do about each code, and must cover every code.
  */
+import assert from 'node:assert/strict'
 import type ts from 'typescript'
-import { expect } from 'vitest'
-import { filesBelow, readText } from '../../tidy/tree.ts'
 import { errorAdvice, processWarnings, serverWarnings } from './advice.ts'
+import { sourceTextOf } from './files.ts'
 import { code, oneLine, page, table, withFirst } from './markdown.ts'
 import {
   checker,
@@ -41,11 +41,7 @@ const usualCodes: Readonly<Record<string, string>> = {
   LOCK_LOST: 'Check what the action has changed.',
 }
 
-const sourceText = ['kontiki', 'sqlite', 'server', 'testing']
-  .flatMap((name) => filesBelow(`packages/${name}/src`))
-  .filter((path) => path.endsWith('.ts'))
-  .map(readText)
-  .join('\n')
+const sourceText = ['kontiki', 'sqlite', 'server', 'testing'].map(sourceTextOf).join('\n')
 
 /** Returns the first group of each match in the source. */
 function codesIn(pattern: RegExp): string[] {
@@ -70,13 +66,13 @@ function commentOfCode(one: Export, name: string): string {
   return paragraphsOf(comment?.[1] ?? '').join(' ')
 }
 
-/** Expects that the advice covers all `needed` codes, and has no code that the source lacks. */
+/** Checks that the advice covers all `needed` codes, and has no code that the source lacks. */
 function checkAdvice(subject: string, advice: object, needed: readonly string[]): void {
   const covered = Object.keys(advice).flatMap((key) => key.split(' '))
   const missing = needed.filter((name) => !covered.includes(name))
   const unused = covered.filter((name) => !sourceText.includes(name.replace('KONTIKI_', '')))
-  expect.soft(missing, `add these codes to advice.ts, for ${subject}`).toEqual([])
-  expect.soft(unused, `remove these codes from advice.ts, for ${subject}`).toEqual([])
+  assert(missing.length === 0, `add ${missing.join(', ')} to advice.ts, for ${subject}`)
+  assert(unused.length === 0, `remove ${unused.join(', ')} from advice.ts, for ${subject}`)
 }
 
 /** Returns the first cell of a row. A key of the advice can have several codes. */
@@ -85,8 +81,8 @@ function codesCell(key: string): string {
 }
 
 function describe(one: Export): string[] {
-  const advice = errorAdvice[one.name] ?? {}
-  expect.soft(errorAdvice, 'add the class to advice.ts').toHaveProperty(one.name)
+  const advice = errorAdvice[one.name]
+  assert(advice !== undefined, `add the class ${one.name} to advice.ts`)
   const thrown = codesIn(new RegExp(`new ${one.name}\\(\\s*'(?!SQLITE_)([A-Z_]+)',`, 'g'))
   checkAdvice(one.name, advice, [...new Set([...declaredCodes(one), ...thrown])])
   const rows = Object.entries(advice).map(([key, text]) => [
@@ -112,7 +108,9 @@ function warningTable(subject: string, advice: Record<string, string>, calls: Re
 
 function usualTable(): string {
   const described = Object.values(errorAdvice).flatMap(Object.keys)
-  expect(described).toEqual(expect.arrayContaining(Object.keys(usualCodes).join(' ').split(' ')))
+  for (const name of Object.keys(usualCodes).flatMap((key) => key.split(' '))) {
+    assert(described.includes(name), `advice.ts lacks the usual code ${name}`)
+  }
   const rows = Object.entries(usualCodes).map(([key, text]) => [codesCell(key), text])
   return table(['code', 'usual reaction'], rows)
 }

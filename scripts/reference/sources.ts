@@ -1,7 +1,7 @@
 /** The exports of the package and their doc comments, as the TypeScript compiler reads them. */
 import { join, posix } from 'node:path'
 import ts from 'typescript'
-import { readText, root } from '../../tidy/tree.ts'
+import { readText, root } from './files.ts'
 
 export interface Export {
   readonly name: string
