@@ -52,7 +52,10 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - { node: 20, stages: driver more-slow }
+          - { node: 20, stages: driver more-slow, shard: 1/4 }
+          - { node: 20, stages: driver more-slow, shard: 2/4 }
+          - { node: 20, stages: driver more-slow, shard: 3/4 }
+          - { node: 20, stages: driver more-slow, shard: 4/4 }
           - { node: 20, stages: driver new-driver }
           - { node: 20, stages: etcd }
           - { node: 20, stages: driver runtimes wine }
@@ -66,6 +69,7 @@ jobs:
       - run: .ci/run tools more-tools ${{ matrix.stages }}
         env:
           ALL_CASES: 1
+          SHARD: ${{ matrix.shard }}
 
   systems:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'

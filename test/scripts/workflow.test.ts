@@ -4,7 +4,7 @@ import { expect, test } from 'vitest'
 import { parse } from 'yaml'
 
 interface Job {
-  readonly strategy?: { readonly matrix: { readonly include?: { readonly stages?: string }[] } }
+  readonly strategy?: { readonly matrix: { readonly include?: Record<string, string>[] } }
   readonly steps: Step[]
 }
 
@@ -36,6 +36,15 @@ test('the workflow runs each stage, and names no unknown one', () => {
 test('a pull request runs the stages for changes', () => {
   const required = /^for_changes=\(([^)]*)\)/m.exec(script)?.[1]?.trim().split(/\s+/)
   expect(new Set(stagesOf(jobs.change as Job))).toEqual(new Set(required))
+})
+
+test('the shards of the slow tests are complete', () => {
+  const { strategy, steps } = jobs.release as Job
+  const shards = (strategy?.matrix.include ?? [])
+    .filter(({ stages }) => stages?.includes('more-slow'))
+    .map(({ shard }) => shard)
+  expect(shards).toEqual(shards.map((_, i) => `${i + 1}/${shards.length}`))
+  expect(steps.at(-1)?.env?.SHARD).toMatch(/^\$\{\{ matrix\.shard \}\}$/)
 })
 
 test('a run that does not check its tag is a dry run', () => {
