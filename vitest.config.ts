@@ -15,6 +15,7 @@ export default defineConfig({
     setupFiles: [
       'test/harness/typescript.mjs',
       'test/harness/file-times.setup.ts',
+      'test/harness/started-programs.setup.ts',
       'test/harness/one-at-a-time.setup.ts',
       'test/harness/failed-assertions.setup.ts',
     ],

@@ -1,7 +1,9 @@
 // Runs the fast tests, or with --slow the others: files named *.slow.test.ts. Other arguments go to
 // vitest: `npm test -- packages/kontiki/test/raft` runs a part. Prints the failed tests first, then
-// their details, and the counts alone on the last line.
-import { dirname, relative } from 'node:path'
+// their details, and the counts alone on the last line. It builds only if the chosen tests need it.
+import { spawnSync } from 'node:child_process'
+import { statSync } from 'node:fs'
+import { dirname, join, relative } from 'node:path'
 import { helpIfAsked } from './help.mjs'
 
 helpIfAsked(import.meta.url)
@@ -13,15 +15,43 @@ if (!isTerminal) {
   delete process.env.FORCE_COLOR
 }
 const { DefaultReporter, parseCLI, startVitest } = await import('vitest/node')
+await import('../test/harness/typescript.mjs')
+const { needsBuild } = await import('./needs-build.ts')
 
 const root = dirname(import.meta.dirname)
 let passed = 0
 let failed = 0
 let skipped = 0
 
+/** Runs a script, and ends this process if it fails. */
+function runScript(name, ...args) {
+  const command = [join(root, 'scripts', name), ...args]
+  if (spawnSync(process.execPath, command, { stdio: 'inherit' }).status !== 0) process.exit(1)
+}
+
+/** Builds if the build is out of date, and returns whether it was. */
+function updateBuild() {
+  const stamp = join(root, 'course/dist/.built')
+  const builtAt = () => statSync(stamp, { throwIfNoEntry: false })?.mtimeMs
+  const before = builtAt()
+  runScript('ready.mjs')
+  return builtAt() !== before
+}
+
+let hasSkippedBuild = false
+let hasStartedProgram = false
+
 class Reporter extends DefaultReporter {
   constructor() {
     super({ isTTY: isTerminal })
+  }
+
+  onTestRunStart(files) {
+    hasSkippedBuild = !files.some(({ moduleId }) => needsBuild(moduleId))
+    // The sources import the generated codec.
+    if (hasSkippedBuild) runScript('build.mjs', '--generate')
+    else updateBuild()
+    super.onTestRunStart(files)
   }
 
   /** Without a terminal, shows only slow files: a line if the file has passed, else its tests. */
@@ -40,6 +70,7 @@ class Reporter extends DefaultReporter {
   }
 
   onTestRunEnd(modules, unhandledErrors, reason) {
+    hasStartedProgram = modules.some((module) => module.meta().hasStartedProgram)
     this.log()
     for (const module of modules) {
       const tests = [...module.children.allTests()]
@@ -107,5 +138,10 @@ const fastFlags = ['--no-turbo-inlining', '--min-semi-space-size=64', '--max-sem
 const overrides = slow ? {} : { test: { execArgv: fastFlags } }
 
 await startVitest('test', filter, { ...options, root, reporters: [new Reporter()] }, overrides)
+if (hasSkippedBuild && hasStartedProgram && updateBuild()) {
+  console.error('kontiki: a test has started a program of the old build, so the tests run again')
+  runScript('test.mjs', ...process.argv.slice(2))
+  process.exit(0)
+}
 console.log(`${passed} passed, ${failed} failed${skipped === 0 ? '' : `, ${skipped} skipped`}`)
 process.exit(failed === 0 && passed > 0 ? 0 : 1)
