@@ -39,6 +39,7 @@ const benchmarks = {
   follower: './dist/follower.js',
   console: './dist/console.js',
   sqlite: './dist/sqlite.js',
+  transactions: './dist/transactions.js',
   libsql: './dist/libsql.js',
   grpc: './grpc.mjs',
   failover: './failover.mjs',
@@ -47,14 +48,18 @@ const benchmarks = {
   memory: './memory.mjs',
 }
 
+/** The systems of a benchmark that exports no `systemNames`. */
+const usualSystems = ['kontiki', 'etcd', 'redis', 'postgres']
+
 const usage = `usage: npm run bench -- [${Object.keys(benchmarks).join('|')}]... [options]
   --in-flight LIST     concurrent operations in closed loops (1,32,256,1000)
   --payload BYTES      size of a command (256)
   --rounds N           runs of each benchmark, in turn, whose medians are printed
-                       (3; service, statements, subscribers: 1); failover, pauses, size and
-                       stalls run once
+                       (3; statements, subscribers: 1); failover, pauses, size
+                       and stalls run once
   --seconds S          duration of each measurement (3, after a second of warm-up;
-                       etcd, queue: 2; redis: 1.5; broadcast: 2.5; service: 7)
+                       etcd, queue, transactions: 2; redis: 1.5; broadcast: 2.5;
+                       service: 5)
   --kinds LIST         requests of stalls, workloads of etcd, redis, queue and sqlite,
                        steps of size, parts of subscribers, callers of pauses,
                        or events of service --minutes
@@ -65,9 +70,11 @@ const usage = `usage: npm run bench -- [${Object.keys(benchmarks).join('|')}]...
   --minutes N          service: an endurance run at --rate, which verifies the data at its end
   --sizes LIST         size: GiB of keys and values in a store (0.4,4)
   --values LIST        size: bytes of a value (500,5000)
-  --systems LIST       the systems that a comparison measures (kontiki,etcd,redis,postgres)
-  --delay MS           etcd, redis, queue, broadcast, sqlite, service: the one-way delay
-                       between two hosts (0)
+  --systems LIST       the systems that a comparison measures (kontiki,etcd,redis,postgres);
+                       service: kontiki,peer,waiting-peer, and releases such as 0.7.0;
+                       transactions: kontiki,postgres
+  --delay MS           etcd, redis, queue, broadcast, sqlite, transactions, service: the one-way
+                       delay between two hosts (0)
   --tls                etcd: TLS with certificates on all connections
   --warm               no effect: etcd measures new and warm servers
   --node FILE          etcd: the binary of Node for Kontiki (this one)
@@ -99,7 +106,7 @@ function readArguments() {
     values: { type: 'string', default: '500,5000' },
     subscriptions: { type: 'string', default: '10000,100000' },
     ended: { type: 'string', default: '1000000' },
-    systems: { type: 'string', default: 'kontiki,etcd,redis,postgres' },
+    systems: { type: 'string' },
     delay: { type: 'string', default: '0' },
     tls: { type: 'boolean', default: false },
     warm: { type: 'boolean', default: false },
@@ -147,6 +154,8 @@ if (values.help) {
 }
 for (const name of positionals) if (!(name in benchmarks)) fail(`there is no benchmark ${name}`)
 const names = positionals.length > 0 ? positionals : Object.keys(benchmarks)
+const chosenSystems = values.systems?.split(',')
+const systems = chosenSystems ?? usualSystems
 const settings = {
   levels: values['in-flight'].split(',').map((text) => numberOf('in-flight', text, 100_000)),
   payloadBytes: numberOf('payload', values.payload, 1024 * 1024),
@@ -157,9 +166,10 @@ const settings = {
     .split(',')
     .map((text) => Math.ceil(numberOf('subscriptions', text, 200_000))),
   endedSubscriptions: Math.ceil(numberOf('ended', values.ended, 100_000_000)),
-  systems: values.systems.split(',').filter((system) => !['redis', 'postgres'].includes(system)),
-  hasPostgres: values.systems.split(',').includes('postgres'),
-  hasRedis: values.systems.split(',').includes('redis'),
+  systems: systems.filter((system) => ['kontiki', 'etcd'].includes(system)),
+  hasPostgres: systems.includes('postgres'),
+  hasRedis: systems.includes('redis'),
+  rounds: numberOf('rounds', values.rounds ?? '3', 1000),
   delayMs: values.delay === '0' ? 0 : numberOf('delay', values.delay, 50),
   baseline: values.baseline === undefined ? undefined : resolve(values.baseline),
   rate: values.rate === undefined ? undefined : numberOf('rate', values.rate, 20_000),
@@ -185,18 +195,19 @@ if (settings.baseline && !existsSync(join(settings.baseline, 'packages/kontiki/d
   fail(`--baseline must be a built clone; ${values.baseline} is not`)
 }
 for (const name of settings.delayMs > 0 ? names : []) {
-  if (!['etcd', 'redis', 'queue', 'broadcast', 'sqlite', 'service'].includes(name))
+  if (!['etcd', 'redis', 'queue', 'broadcast', 'sqlite', 'transactions', 'service'].includes(name))
     fail(`${name} takes no --delay`)
 }
-for (const system of settings.systems) {
-  if (system !== 'kontiki' && system !== 'etcd') {
-    fail(`there is no system ${system}; use kontiki, etcd, redis, postgres`)
-  }
+if (chosenSystems !== undefined) {
+  const modules = await Promise.all(names.map((name) => import(benchmarks[name])))
+  const known = new Set(modules.flatMap(({ systemNames = usualSystems }) => systemNames))
+  const system = chosenSystems.find((one) => !known.has(one))
+  if (system !== undefined) fail(`there is no system ${system}; use ${[...known].join(', ')}`)
 }
 if (settings.node !== undefined && spawnSync(settings.node, ['--version']).status !== 0) {
   fail(`--node must be a binary of Node; ${settings.node} does not run`)
 }
-const rounds = numberOf('rounds', values.rounds ?? '3', 1000)
+const { rounds } = settings
 const base = readyFiles()
 const baseline = values.baseline === undefined ? null : benchmarksOf(values.baseline)
 const delayed =
@@ -215,7 +226,9 @@ async function runInto(all, benchmark, only = {}) {
   const measureMs = settings.measureMs || (benchmark.measureMs ?? 3000)
   const kinds = settings.kinds?.filter((kind) => benchmark.kindNames?.includes(kind) ?? true)
   if (kinds?.length === 0) return
-  for (const row of await benchmark.run({ ...settings, ...only, kinds, measureMs, delayed })) {
+  const chosen = chosenSystems?.filter((system) => benchmark.systemNames?.includes(system))
+  const given = { ...settings, chosenSystems: chosen, ...only, kinds, measureMs, delayed }
+  for (const row of await benchmark.run(given)) {
     const key = [row.what, row.inFlight ?? '', row.payloadBytes ?? ''].join(' ').trim()
     all.set(key, [...(all.get(key) ?? []), row])
   }
@@ -224,6 +237,7 @@ async function runInto(all, benchmark, only = {}) {
 async function runBaseline(name) {
   const benchmark = await import(new URL(benchmarks[name], baseline))
   await runInto(measuredBefore, benchmark, {
+    chosenSystems: ['kontiki'],
     systems: ['kontiki'],
     hasRedis: false,
     hasPostgres: false,
@@ -235,11 +249,11 @@ for (let round = 1; round <= rounds; round++) {
     if (missing.has(name)) continue
     const benchmark = await import(benchmarks[name])
     const wanted = values.rounds === undefined ? (benchmark.roundsByDefault ?? rounds) : rounds
-    const last = Math.min(wanted, benchmark.roundsMax ?? wanted)
+    const last = benchmark.runsItsRounds ? 1 : Math.min(wanted, benchmark.roundsMax ?? wanted)
     if (round > last) continue
     const needsBaseline = baseline !== null && !benchmark.loadsBaseline
     if (round === 1) process.stdout.write(`\n${name}: ${benchmark.about}\n`)
-    process.stderr.write(`round ${round} of ${last}: ${name}\n`)
+    if (!benchmark.runsItsRounds) process.stderr.write(`round ${round} of ${last}: ${name}\n`)
     try {
       if (needsBaseline && round % 2 === 0) await runBaseline(name)
       await runInto(measured, benchmark)

@@ -4,6 +4,9 @@ import type { Delayed } from './group.mjs'
 /** The options of the command line. */
 export interface Settings {
   readonly kinds?: readonly string[]
+  /** The entries of `--systems` that are among the benchmark's `systemNames`, if it is given. */
+  readonly chosenSystems?: readonly string[]
+  /** Kontiki, etcd or both. */
   readonly systems: readonly string[]
   readonly hasRedis: boolean
   readonly hasPostgres: boolean
@@ -18,6 +21,8 @@ export interface Settings {
   readonly valueBytes: readonly number[]
   readonly subscriptionCounts: readonly number[]
   readonly endedSubscriptions: number
+  /** For a benchmark with `runsItsRounds`, which returns the rows of all rounds at once. */
+  readonly rounds: number
   readonly warmUpMs: number
   readonly measureMs: number
   readonly delayMs: number

@@ -5,6 +5,8 @@ export interface Measured {
   /** The number of operations, with those that have ended after the measured time. */
   readonly ran: number
   readonly failed: number
+  /** The message of the first failure. */
+  readonly problem: string | null
 }
 
 export function closedLoop(settings: {

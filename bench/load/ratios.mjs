@@ -8,8 +8,6 @@ const pairs = [
   ['sqlite insert, leader', 'postgres insert'],
   ['sqlite transaction, follower', 'postgres transaction'],
   ['sqlite transaction, leader', 'postgres transaction'],
-  ['sqlite transaction on one row, all members', 'postgres transaction on one row'],
-  ['sqlite transaction on many rows, all members', 'postgres transaction on many rows'],
   ['sqlite stale read', 'sqlite alone read'],
   ['failover etcd, SIGKILL', 'failover store, SIGKILL'],
   ['failover etcd, SIGKILL', 'failover kontiki-etcd, SIGKILL'],

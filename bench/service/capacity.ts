@@ -1,86 +1,83 @@
-/** Measures a running service: its highest rate, and its latencies and costs at that rate. */
+/** Measures one system of the service: its highest rate, and its latencies and costs at that rate. */
 import type { Settings } from '../load/benchmark.js'
 import type { Group } from '../load/group.mjs'
 import { closedLoop } from '../load/loops.mjs'
-import { figure } from '../load/table.mjs'
-import type { Failure } from './instance.ts'
-import { findHighestRate } from './rate-search.ts'
-import { requestKinds } from './requests.ts'
-import { descendantsOf, resourcesOf } from './resources.ts'
-import { type Outcome, p99Of, Traffic } from './traffic.ts'
+import { RateSearch } from './rate-search.ts'
+import type { Figures } from './rounds.ts'
+import { runStep } from './step.ts'
+import { Traffic } from './traffic.ts'
+import type { StartedSystem } from './turns.ts'
 
-const p99MsMax = 250
+export const highestRate = 'highest rate, requests/s'
 
-/** The workers keep up if the last job is done this soon after the last request. */
-const jobsLagMsMax = 1000
+const failuresName = 'failures in all steps, count'
 
-/** Figures by their names, each of which ends with a comma and its unit. */
-export type Figures = Record<string, number>
+export class Capacity {
+  readonly #system: StartedSystem<Group>
+  readonly #traffic: Traffic
+  readonly #settings: Settings
+  readonly #firstRate: number
+  #search: RateSearch
+  /** The figures of this round's highest step that has passed, or of its step at `--rate`. */
+  #figures: Figures | null = null
+  #failures = 0
 
-interface Step {
-  readonly figures: Figures
-  /** Why the rate is too high. */
-  readonly problems: readonly string[]
-}
-
-export async function measureCapacity(group: Group, settings: Settings): Promise<Figures> {
-  const { measureMs, rate } = settings
-  const traffic = new Traffic(group)
-  // Node compiles the code in this closed loop, whose rate is also where the search begins.
-  const { perSecond } = await closedLoop({
-    inFlight: 48,
-    warmUpMs: 2 * measureMs,
-    measureMs,
-    operation: () => traffic.send(),
-  })
-  await traffic.waitForJobs()
-  await group.askAll('takeFailures')
-  if (rate !== undefined) return (await runStep(group, traffic, rate, measureMs)).figures
-  const passed = new Map<number, Figures>()
-  const highest = await findHighestRate(Math.max(1, 0.8 * perSecond), async (tried) => {
-    const { figures, problems } = await runStep(group, traffic, tried, measureMs)
-    if (problems.length === 0) passed.set(tried, figures)
-    return problems.length === 0
-  })
-  return { 'highest rate, requests/s': highest, ...passed.get(highest) }
-}
-
-/** Offers one rate for a time, and prints the result. */
-async function runStep(group: Group, traffic: Traffic, rate: number, ms: number): Promise<Step> {
-  const outcomes: Outcome[] = []
-  const problems: string[] = []
-  const before = await resourcesOf(descendantsOf(process.pid))
-  const untilMs = performance.now() + ms
-  const isOver = (): boolean => {
-    // A longer overload would only take time, and disturb the next step.
-    if (traffic.inFlight > rate) problems.push('the requests of a whole second are waiting')
-    return problems.length > 0 || performance.now() >= untilMs
+  /** Node compiles the code in a closed loop, whose rate is also where the first search begins. */
+  static warmUp(system: StartedSystem<Group>, settings: Settings): Promise<Capacity> {
+    return system.takeTurn(async (group) => {
+      const { measureMs } = settings
+      const traffic = new Traffic(group)
+      const loop = { inFlight: 48, warmUpMs: 3 * measureMs, measureMs }
+      const { perSecond } = await closedLoop({ ...loop, operation: () => traffic.send() })
+      await traffic.waitForJobs()
+      return new Capacity(system, traffic, settings, Math.max(1, 0.8 * perSecond))
+    })
   }
-  await traffic.offer(rate, isOver, (outcome) => outcomes.push(outcome))
-  const answeredMs = performance.now()
-  await traffic.waitForJobs()
-  if (performance.now() - answeredMs > jobsLagMsMax) problems.push('the workers fall behind')
-  const after = await resourcesOf(descendantsOf(process.pid))
 
-  const errors = [
-    ...outcomes.flatMap(({ error }) => error ?? []),
-    ...(await group.askAll<Failure[]>('takeFailures')).flat().map(({ text }) => text),
-  ]
-  if (errors.length > 0) problems.push(`${errors.length} failures, such as: ${errors[0]}`)
-  const cpuMs = (after.cpuMs - before.cpuMs) / outcomes.length
-  const figures: Figures = {
-    'memory of all processes, MiB': after.memoryMiB,
-    'CPU time of a request, ms': cpuMs,
+  constructor(system: StartedSystem<Group>, traffic: Traffic, settings: Settings, rate: number) {
+    this.#system = system
+    this.#traffic = traffic
+    this.#settings = settings
+    this.#firstRate = rate
+    this.#search = new RateSearch(rate, { isNear: false })
   }
-  const latencies: string[] = []
-  for (const kind of requestKinds) {
-    const p99Ms = p99Of(outcomes.filter(({ request }) => request.kind === kind))
-    figures[`p99 of ${kind}, ms`] = p99Ms
-    latencies.push(`${kind} ${Math.round(p99Ms)}`)
-    if (p99Ms >= p99MsMax && problems.length === 0) problems.push('too slow')
+
+  get name(): string {
+    return this.#system.name
   }
-  const costs = `${figure(cpuMs)} CPU ms, ${figure(after.memoryMiB)} MiB`
-  const verdict = problems.join('; ') || 'passed'
-  console.log(`  ${figure(rate)}/s: p99 ms of ${latencies.join(', ')}; ${costs}: ${verdict}`)
-  return { figures, problems }
+
+  get needsStep(): boolean {
+    return this.#settings.rate === undefined ? !this.#search.isOver : this.#figures === null
+  }
+
+  /** Runs the next step, if the round needs one. */
+  async step(): Promise<void> {
+    const { rate } = this.#settings
+    if (rate === undefined) await this.#search.step((tried) => this.#passes(tried))
+    else await this.#passes(rate)
+  }
+
+  /** Returns the figures of the round. The next search begins at its result. */
+  endRound(): Figures {
+    const { highest } = this.#search
+    const found = this.#settings.rate === undefined ? { [highestRate]: highest } : {}
+    const figures = { ...found, ...this.#figures, [failuresName]: this.#failures }
+    this.#search = new RateSearch(highest || this.#firstRate, { isNear: highest > 0 })
+    this.#figures = null
+    this.#failures = 0
+    return figures
+  }
+
+  async #passes(rate: number): Promise<boolean> {
+    const { figures, failures, hasPassed } = await this.#system.takeTurn((group) =>
+      runStep(
+        { system: this.#system, group, traffic: this.#traffic },
+        rate,
+        this.#settings.measureMs,
+      ),
+    )
+    this.#failures += failures
+    if (hasPassed || this.#settings.rate !== undefined) this.#figures = figures
+    return hasPassed
+  }
 }

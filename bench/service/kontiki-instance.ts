@@ -19,8 +19,9 @@ import {
   sessionSeconds,
   workerConcurrency,
 } from './shop.ts'
+import type { KontikiSettings } from './systems.ts'
 
-const { place, directory, library } = fromParent<{ library: string }>()
+const { place, directory, library } = fromParent<KontikiSettings>()
 const closing = new AbortController()
 let kontiki: typeof import('kontiki')
 let store: MemberStore

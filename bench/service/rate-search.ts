@@ -1,31 +1,67 @@
 /** Finds the highest rate that a system sustains, in few steps. */
 
-const stepCount = 9
+/** The search tries rates on a scale, whose neighbouring levels differ by this factor. */
+const levelFactor = 1.05
 
-/** The search takes further steps until one fails after the best, up to this number. */
-const stepCountMax = 14
+const strideMax = 8
+
+/** The search gives up below this level, which is a twentieth of the first rate. */
+const levelMin = -60
 
 /**
- * Raises the rate after a step that passes, and lowers it after one that fails. The change shrinks
- * at each reversal, down to 4 %. Unlike a bisection, the search can climb above a rate that has
- * failed by chance. Returns the highest rate that has passed, or 0.
+ * Takes growing strides until one rate has passed and a higher one has failed, and then bisects.
+ * It ends when two steps have failed just above the highest pass. So a failure by chance costs one
+ * level at most: otherwise the search repeats that rate, and climbs on.
  */
-export async function findHighestRate(
-  firstRate: number,
-  passes: (rate: number) => Promise<boolean>,
-): Promise<number> {
-  const results: boolean[] = []
-  let isBracketed = false
-  let rate = Math.ceil(firstRate)
-  let factor = 1.4
-  let highest = 0
-  while (results.length < (isBracketed ? stepCount : stepCountMax)) {
-    const hasPassed = await passes(rate)
-    isBracketed = hasPassed ? rate <= highest : highest > 0
-    if (hasPassed) highest = Math.max(highest, rate)
-    if (results.at(-1) === !hasPassed) factor = Math.max(1.04, Math.sqrt(factor))
-    results.push(hasPassed)
-    rate = Math.ceil(hasPassed ? rate * factor : rate / factor)
+export class RateSearch {
+  readonly #firstRate: number
+  readonly #failedLevels: number[] = []
+  #passedLevel = -Infinity
+  #level: number | null = 0
+  #stride: number
+
+  /** The first stride is short if `firstRate` is the result of an earlier search. */
+  constructor(firstRate: number, { isNear }: { isNear: boolean }) {
+    this.#firstRate = firstRate
+    this.#stride = isNear ? 1 : strideMax / 2
   }
-  return highest
+
+  /** The highest rate that has passed, or 0. */
+  get highest(): number {
+    return this.#rateAt(this.#passedLevel)
+  }
+
+  get isOver(): boolean {
+    return this.#level === null
+  }
+
+  /** Tries the next rate, unless the search is over. */
+  async step(passes: (rate: number) => Promise<boolean>): Promise<void> {
+    if (this.#level === null) return
+    if (await passes(this.#rateAt(this.#level))) this.#passedLevel = this.#level
+    else this.#failedLevels.push(this.#level)
+    this.#level = this.#nextLevel()
+  }
+
+  #nextLevel(): number | null {
+    const passed = this.#passedLevel
+    const [failed, nextFailed = Infinity] = this.#failedLevels
+      .filter((level) => level > passed)
+      .sort((a, b) => a - b)
+    if (failed === undefined) return passed + this.#takeStride()
+    if (passed === -Infinity) return failed <= levelMin ? null : failed - this.#takeStride()
+    this.#stride = 1
+    if (failed > passed + 1) return Math.ceil((passed + failed) / 2)
+    return nextFailed <= passed + 2 ? null : failed
+  }
+
+  #takeStride(): number {
+    const stride = this.#stride
+    this.#stride = Math.min(strideMax, 2 * stride)
+    return stride
+  }
+
+  #rateAt(level: number): number {
+    return this.#firstRate * levelFactor ** level
+  }
 }

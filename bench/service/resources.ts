@@ -13,17 +13,21 @@ export interface Resources {
 
 const msPerTick = 10
 
-/** Returns the ids of a process's children, of their children, and so on. */
-export function descendantsOf(pid: number): number[] {
+export function childrenOf(pid: number): number[] {
   try {
     return readdirSync(`/proc/${pid}/task`)
       .flatMap((task) => readFileSync(`/proc/${pid}/task/${task}/children`, 'utf8').split(' '))
       .filter((child) => child !== '')
-      .flatMap((child) => [Number(child), ...descendantsOf(Number(child))])
+      .map(Number)
   } catch (error) {
     if (hasEnded(error)) return []
     throw error
   }
+}
+
+/** Returns the ids of a process's children, of their children, and so on. */
+export function descendantsOf(pid: number): number[] {
+  return childrenOf(pid).flatMap((child) => [child, ...descendantsOf(child)])
 }
 
 export async function resourcesOf(pids: readonly number[]): Promise<Resources> {
@@ -45,7 +49,7 @@ export async function resourcesOf(pids: readonly number[]): Promise<Resources> {
   return total
 }
 
-function hasEnded(error: unknown): boolean {
+export function hasEnded(error: unknown): boolean {
   const { code } = error as NodeJS.ErrnoException
   return code === 'ENOENT' || code === 'ESRCH'
 }

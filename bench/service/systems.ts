@@ -2,8 +2,8 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { type Delayed, Group } from '../load/group.mjs'
-import { MissingPeer } from '../peers/line-process.mjs'
 import { installBullMq } from './bullmq.js'
+import { explainDriver } from './missing-driver.js'
 import { withPostgres } from './postgres-servers.js'
 import { schemaWith } from './shop.ts'
 import { findServer, withServers } from './valkey.js'
@@ -15,13 +15,15 @@ export function versionOf(library: string): string {
   return JSON.parse(readFileSync(join(library, 'package.json'), 'utf8')).version
 }
 
-export async function withKontiki(library: string, delayed: Delayed, action: Action) {
-  console.log(`Kontiki ${versionOf(library)}`)
-  const starting = Group.start('dist/kontiki-instance.js', { library }, 3, delayed)
-  const group = await starting.catch((error: Error) => {
-    if (!error.message.startsWith('no driver')) throw error
-    throw new MissingPeer('it needs Node 24, or: npm run sqlite -- driver')
-  })
+export interface KontikiSettings {
+  /** The folder of the release. */
+  readonly library: string
+}
+
+export async function withKontiki(settings: KontikiSettings, delayed: Delayed, action: Action) {
+  console.log(`Kontiki ${versionOf(settings.library)}`)
+  const starting = Group.start('dist/kontiki-instance.js', settings, 3, delayed)
+  const group = await starting.catch(explainDriver)
   await group.stopAfter(async () => {
     await group.ask(0, 'fill')
     await action(group)

@@ -79,7 +79,7 @@ export class Traffic {
 }
 
 /** Returns the 99th percentile of the latencies, or 0 if there are none. */
-export function p99Of(outcomes: readonly Outcome[]): number {
+export function p99Of(outcomes: readonly Pick<Outcome, 'latencyMs'>[]): number {
   const sorted = outcomes.map(({ latencyMs }) => latencyMs).sort((a, b) => a - b)
   return sorted[Math.ceil(0.99 * sorted.length) - 1] ?? 0
 }

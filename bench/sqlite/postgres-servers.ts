@@ -40,7 +40,7 @@ export async function withPostgres<Result>(
   const options = { cwd, ...user, stdio: 'ignore' } as const
   const [localPort = 0, ...standbyPorts] = await freePorts(3)
   const [remotePort = 0] = await delayed([localPort])
-  const pool = new pg.Pool({ ...clientOptions(remotePort), max: 64 })
+  const pool = new pg.Pool({ ...clientOptions(remotePort), max: 64, idleTimeoutMillis: 0 })
   const stops: (() => Promise<unknown>)[] = []
   const serve = (folder: string, port: number): void => {
     const flags = ['-D', folder, '-p', String(port), '-h', '127.0.0.1', '-k', '']

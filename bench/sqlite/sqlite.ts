@@ -4,6 +4,7 @@ import type { Settings } from '../load/benchmark.js'
 import { Group } from '../load/group.mjs'
 import type { Measured } from '../load/loops.mjs'
 import { MissingPeer } from '../peers/line-process.mjs'
+import { explainDriver } from './missing-driver.ts'
 import { measurePostgres } from './postgres.ts'
 import { withPostgres } from './postgres-servers.ts'
 import { accountsSchema, type SqlLoad, warming } from './sql-loads.ts'
@@ -13,16 +14,14 @@ export const about = 'inserts and transactions in a follower and in the leader; 
 export const kindNames = ['insert', 'transaction', 'read']
 
 const workloads = [
-  { name: 'insert', kind: 'insert', inFlight: 1 },
-  { name: 'insert', kind: 'insert', inFlight: 64 },
-  { name: 'transaction', kind: 'transaction', inFlight: 1 },
-  { name: 'transaction on one row', kind: 'transaction', inFlight: 9, isOnOneRow: true },
-  { name: 'transaction on many rows', kind: 'transaction', inFlight: 9 },
+  { kind: 'insert', inFlight: 1 },
+  { kind: 'insert', inFlight: 64 },
+  { kind: 'transaction', inFlight: 1 },
 ] as const
 
 interface Loads {
   readonly warming: readonly SqlLoad[]
-  readonly measured: readonly (SqlLoad & { readonly name: string })[]
+  readonly measured: readonly SqlLoad[]
 }
 
 export async function run(settings: Settings): Promise<object[]> {
@@ -32,10 +31,7 @@ export async function run(settings: Settings): Promise<object[]> {
     warming: warming.filter(isChosen),
     measured: workloads.filter(isChosen).map((load) => ({ ...load, warmUpMs, measureMs })),
   }
-  const group = await Group.start('dist/sqlite-member.js', {}, 3, delayed).catch((error: Error) => {
-    if (!error.message.startsWith('no driver')) throw error
-    throw new MissingPeer('it needs Node 24, or: npm run sqlite -- driver')
-  })
+  const group = await Group.start('dist/sqlite-member.js', {}, 3, delayed).catch(explainDriver)
   const rows = await group.stopAfter(async () => [
     ...(await writeToKontiki(group, loads)),
     ...(kinds.includes('read') ? await readFromKontiki(group) : []),
@@ -55,17 +51,11 @@ async function writeToKontiki(group: Group, loads: Loads): Promise<object[]> {
   for (const load of loads.warming) await group.askAll(load.kind, load)
   const leads = await group.askAll<boolean>('leads')
   for (const load of loads.measured) {
-    const { name, kind, inFlight } = load
+    const { kind, inFlight } = load
     for (const role of ['follower', 'leader']) {
       const measured = await group.ask<Measured>(leads.indexOf(role === 'leader'), kind, load)
-      rows.push({ what: `sqlite ${name}, ${role}`, unit: '/s', inFlight, ...measured })
+      rows.push({ what: `sqlite ${kind}, ${role}`, unit: '/s', inFlight, ...measured })
     }
-    if (kind !== 'transaction' || inFlight === 1) continue
-    // In a service, the write lock also passes from one instance to another.
-    const shares = await group.askAll<Measured>(kind, { ...load, inFlight: inFlight / 3 })
-    const perSecond = shares.reduce((sum, share) => sum + share.perSecond, 0)
-    const failed = shares.reduce((sum, share) => sum + share.failed, 0)
-    rows.push({ what: `sqlite ${name}, all members`, unit: '/s', inFlight, perSecond, failed })
   }
   return rows
 }
@@ -84,7 +74,7 @@ async function writeToPostgres(pool: pg.Pool, loads: Loads): Promise<object[]> {
   for (const load of loads.warming) await measurePostgres(pool, load)
   for (const load of loads.measured) {
     const measured = await measurePostgres(pool, load)
-    rows.push({ what: `postgres ${load.name}`, unit: '/s', inFlight: load.inFlight, ...measured })
+    rows.push({ what: `postgres ${load.kind}`, unit: '/s', inFlight: load.inFlight, ...measured })
   }
   return rows
 }

@@ -1,18 +1,15 @@
 /** Benchmark of generated SQL statements, alone and 1,000 at once, beside earlier releases. */
-import { execFileSync } from 'node:child_process'
-import { mkdirSync, rmSync, symlinkSync } from 'node:fs'
-import { join } from 'node:path'
 import { Random } from 'kontiki/internal/base/random.js'
 import type { Row } from '../load/benchmark.d.ts'
-import { Group, makeDirectory } from '../load/group.mjs'
+import { Group } from '../load/group.mjs'
 import { MissingPeer } from '../peers/line-process.mjs'
 import { drawStatement, type Generated } from './generated-sql.ts'
+import { thisClone, unpackRelease } from './releases.js'
 import type { Timing } from './statement-member.ts'
 
 export const about = 'pauses and CPU time of generated SQL statements, beside 0.6.0 and 0.7.0'
 export const roundsByDefault = 1
 
-const root = join(import.meta.dirname, '../..')
 const earlierReleases = ['0.6.0', '0.7.0']
 const names = ['this clone', ...earlierReleases]
 
@@ -33,29 +30,15 @@ interface Measured {
 
 export async function run(): Promise<Row[]> {
   if (process.platform !== 'linux') throw new MissingPeer('it reads CPU times from /proc')
-  const folder = makeDirectory('releases')
   const members: Group[] = []
   try {
-    for (const library of [root, ...earlierReleases.map((one) => unpack(one, folder))]) {
+    for (const library of [thisClone, ...earlierReleases.map(unpackRelease)]) {
       members.push(await Group.start('dist/statement-member.js', { library }, 1))
     }
     return await measureAll(members)
   } finally {
     for (const member of members) await member.stop()
-    rmSync(folder, { recursive: true, force: true })
   }
-}
-
-/** Unpacks a recorded release, which then uses the SQLite driver of this clone. */
-function unpack(version: string, parent: string): string {
-  const folder = join(parent, version, 'node_modules/kontiki')
-  const archive = join(root, `test/releases/${version}.library.tar.gz`)
-  mkdirSync(folder, { recursive: true })
-  execFileSync('tar', ['-xzf', archive, '-C', folder])
-  for (const modules of ['node_modules', 'packages/sqlite/node_modules']) {
-    symlinkSync(join(root, modules), join(folder, modules))
-  }
-  return folder
 }
 
 async function measureAll(members: readonly Group[]): Promise<Row[]> {

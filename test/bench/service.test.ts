@@ -1,31 +1,56 @@
-/** The judges of the benchmark `service`: its search for a rate, and its check of the data. */
+/** The judges of the benchmark `service`: its search, its ratios, and its check of the data. */
 import { describe, expect, test } from 'vitest'
 import { Ledger, type StoredData } from '../../bench/service/ledger.ts'
-import { findHighestRate } from '../../bench/service/rate-search.ts'
+import { RateSearch } from '../../bench/service/rate-search.ts'
 import { accountCount, range } from '../../bench/service/requests.ts'
+import { Rounds } from '../../bench/service/rounds.ts'
 
 describe('the search', () => {
-  test.each([400, 700, 1000, 1300, 2500])('finds a capacity of %i within 10 %%', async (limit) => {
-    const found = await findHighestRate(1000, async (rate) => rate <= limit)
-    expect(found).toBeLessThanOrEqual(limit)
-    expect(found).toBeGreaterThan(0.9 * limit)
+  async function find(passes: (rate: number, step: number) => boolean, isNear = false) {
+    const search = new RateSearch(1000, { isNear })
+    let steps = 0
+    while (!search.isOver) await search.step(async (rate) => passes(rate, steps++))
+    return { rate: search.highest, steps }
+  }
+
+  const limits = [90, 400, 700, 1000, 1300, 2500]
+
+  test.each(limits)('finds a capacity of %i within 5 %%', async (limit) => {
+    const { rate } = await find((tried) => tried <= limit)
+    expect(rate).toBeLessThanOrEqual(limit)
+    expect(rate).toBeGreaterThan(limit / 1.05)
   })
 
-  test('climbs above a rate that has failed by chance', async () => {
-    let steps = 0
-    const found = await findHighestRate(1000, async (rate) => steps++ > 0 && rate <= 1500)
-    expect(found).toBeGreaterThan(1350)
+  test.each(limits)('loses at most 5 %% of %i if any one step fails by chance', async (limit) => {
+    for (const isNear of [false, true]) {
+      const undisturbed = await find((rate) => rate <= limit, isNear)
+      for (const unlucky of range(undisturbed.steps)) {
+        const { rate } = await find((tried, step) => step !== unlucky && tried <= limit, isNear)
+        expect(undisturbed.rate / rate).toBeLessThan(1.051)
+      }
+    }
   })
 
-  test('does not end while it is still climbing', async () => {
-    let steps = 0
-    const found = await findHighestRate(1000, async (rate) => steps++ > 3 && rate <= 800)
-    expect(found).toBeGreaterThan(700)
+  test('climbs again after several early failures', async () => {
+    const { rate } = await find((tried, step) => step > 3 && tried <= 800)
+    expect(rate).toBeGreaterThan(800 / 1.05)
+  })
+
+  test('confirms an earlier result in three steps', async () => {
+    expect(await find((rate) => rate <= 1020, true)).toEqual({ rate: 1000, steps: 3 })
   })
 
   test('ends with 0 if no rate passes', async () => {
-    expect(await findHighestRate(1000, async () => false)).toBe(0)
+    expect((await find(() => false)).rate).toBe(0)
   })
+})
+
+test('a ratio is taken within each round, and shown with its range', () => {
+  const rounds = new Rounds()
+  for (const rate of [100, 400, 150]) rounds.add('ours', { 'rate, /s': rate })
+  for (const rate of [200, 500, 600]) rounds.add('peer', { 'rate, /s': rate })
+  expect(rounds.table()).toMatch(/rate, \/s +150 \(100 to 400\) +500 \(200 to 600\)/)
+  expect(rounds.ratios(['ours'], ['rate, /s'])).toMatch(/ours \/ peer +0.5 \(0.25 to 0.8\)/)
 })
 
 describe('the ledger', () => {
