@@ -40,6 +40,7 @@ const benchmarks = {
   console: './dist/console.js',
   sqlite: './dist/sqlite.js',
   transactions: './dist/transactions.js',
+  'lock-limit': './dist/lock-limit.js',
   libsql: './dist/libsql.js',
   grpc: './grpc.mjs',
   failover: './failover.mjs',
@@ -55,7 +56,7 @@ const usage = `usage: npm run bench -- [${Object.keys(benchmarks).join('|')}]...
   --in-flight LIST     concurrent operations in closed loops (1,32,256,1000)
   --payload BYTES      size of a command (256)
   --rounds N           runs of each benchmark, in turn, whose medians are printed
-                       (3; statements, subscribers: 1); failover, pauses, size
+                       (3; statements, subscribers: 1); failover, lock-limit, pauses, size
                        and stalls run once
   --seconds S          duration of each measurement (3, after a second of warm-up;
                        etcd, queue, transactions: 2; redis: 1.5; broadcast: 2.5;
