@@ -6,8 +6,8 @@ import { drizzle } from '../src/drizzle.ts'
 import { sequelizeConfig, typeormOptions } from '../src/index.ts'
 import { newFolder } from './copy.ts'
 import { loadLibraries, type Untyped } from './orm-libraries.ts'
-import { allSubjects, type Subject, wrapSequelize } from './orm-subjects.ts'
-import { off, on, rebuild, runAll } from './rebuild-table.ts'
+import { allSubjects, type Subject, wrapSequelize, wrapTypeorm } from './orm-subjects.ts'
+import { inTransaction, off, on, rebuild, runAll } from './rebuild-table.ts'
 import { SimulatedCopy } from './transactions/simulated.ts'
 
 let libraries: Untyped
@@ -57,14 +57,31 @@ test('a failed rebuild of Sequelize names config.migrate, which runs it', async 
   expect(await db.all('SELECT * FROM shelf')).toEqual([{ shop: 1 }])
 })
 
-test('a delete of TypeORM cascades after a transaction has turned the keys on again', async () => {
-  const db = open()
-  const orm = await allSubjects['TypeORM 1'](libraries, db, {})
-  await orm.all(off)
-  await orm.transaction((tx) => runAll(tx, ...rebuild, on))
-  expect(await db.all('SELECT * FROM shelf')).toHaveLength(1)
-  await orm.all('DELETE FROM shop')
-  expect(await db.all('SELECT * FROM shelf')).toEqual([])
+describe.each(['TypeORM 1', 'TypeORM 0.3'] as const)('a runner of %s', (name) => {
+  async function turnKeysOff() {
+    const db = open()
+    const orm = await allSubjects[name](libraries, db, {})
+    const runner = orm.orm.createQueryRunner()
+    await runner.query(off)
+    const shelves = async () => (await db.all('SELECT * FROM shelf')).length
+    return { orm, runner, shelves }
+  }
+
+  test('that has turned the keys off leaves other callers their cascades', async () => {
+    const { orm, shelves } = await turnKeysOff()
+    await orm.all('DELETE FROM shop')
+    expect(await shelves()).toBe(0)
+  })
+
+  test('that turns them on within its transaction lets later ones drop and cascade', async () => {
+    const { orm, runner, shelves } = await turnKeysOff()
+    await inTransaction(wrapTypeorm(runner.manager), ...rebuild, on)
+    await runner.release()
+    expect(await shelves()).toBe(1)
+    await runAll(orm, 'CREATE TABLE old (id PRIMARY KEY)', 'CREATE TABLE part (id REFERENCES old)')
+    await inTransaction(orm, 'DROP TABLE old', 'DROP TABLE part', 'DELETE FROM shop')
+    expect(await shelves()).toBe(0)
+  })
 })
 
 describe.each(['typeorm', 'oldTypeorm'])('typeormOptions with %s', (moduleName) => {

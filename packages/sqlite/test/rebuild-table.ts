@@ -36,7 +36,7 @@ export interface Way {
 }
 
 /** The ways that each adapter has. */
-const commonWays: Record<string, Way> = {
+export const commonWays: Record<string, Way> = {
   'no pragma': { run: (orm) => runAll(orm, ...rebuild) },
   'no pragma, in a transaction': { run: (orm) => inTransaction(orm, ...rebuild) },
   'off, then single statements': { run: (orm) => runAll(orm, off, ...rebuild), may: 'refuse' },

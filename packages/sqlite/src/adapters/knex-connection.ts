@@ -10,6 +10,7 @@ import type { Params, Table } from '../engine/values.ts'
 import { HookConnection } from './knex-hook.ts'
 import {
   drainStatements,
+  keepChildRows,
   migrationSettings,
   noResult,
   prepareRebuild,
@@ -103,8 +104,8 @@ export class Connection extends HookConnection {
     this.#laterSteps += 1
     const transaction = await this.#state
     // In a transaction, Knex leaves foreign keys on, and dropping the old table would cascade.
-    if (rebuildsTable.test(sql) || this.session.isUnprotectedDrop(sql))
-      await prepareRebuild(transaction)
+    if (rebuildsTable.test(sql)) await prepareRebuild(transaction)
+    if (this.session.isUnprotectedDrop(sql)) await keepChildRows(sql, transaction)
     return transaction.table(sql, params)
   }
 

@@ -22,10 +22,10 @@ import {
   alreadyOpenError,
   checkDatabase,
   drainStatements,
+  keepChildRows,
   migrationSettings,
   migratorTimeout,
   noResult,
-  prepareRebuild,
   Session,
   transactionControl,
 } from './session.ts'
@@ -151,7 +151,7 @@ class Connection implements KyselyConnection {
     const [sql, params] = bind(query.sql, query.parameters, this.#nativeValues)
     if (this.#notActiveError !== null && !isRead(sql)) throw this.#notActiveError
     if (this.#transaction !== null && this.#session.isUnprotectedDrop(sql))
-      await prepareRebuild(this.#transaction)
+      await keepChildRows(sql, this.#transaction)
     const whole = await (this.#migrationRecord === null
       ? this.#table(sql, params, precedesLock(sql, query.parameters) ? migratorTimeout : undefined)
       : this.#migrate(this.#migrationRecord, sql, params, query.query))

@@ -8,6 +8,7 @@ import {
   alreadyOpenError,
   drainStatements,
   isIgnoredPragma,
+  keepChildRows,
   noResult,
   prepareRebuild,
   type Session,
@@ -47,11 +48,9 @@ export class OrmConnection {
     }
     if (isIgnoredPragma(sql)) return noResult
     const transaction = this.#transaction ? await this.#transaction : this.#migrations.current
-    if (transaction && parseForeignKeys(sql) === 'on') {
-      // The ORM does not take a migration for a transaction.
-      if (this.inTransaction) this.#session.restoreKeysFromTransaction()
-      else this.#session.foreignKeys = true
-    }
+    // SQLite ignores this pragma in a transaction, but the ORM does not take a migration for one.
+    if (transaction && !this.inTransaction && parseForeignKeys(sql) === 'on')
+      this.#session.restoreForeignKeys()
     const table = await (transaction?.table(sql, params) ?? this.#runAlone(sql, params))
     return withoutOwnTables(table, sql, params)
   }
@@ -103,6 +102,13 @@ export class OrmConnection {
 
   /** Turns foreign keys off in the current transaction, so that DROP TABLE does not cascade. */
   async prepareRebuild(): Promise<void> {
-    await prepareRebuild({ table: (sql) => this.execute(sql) })
+    const transaction = (await this.#transaction) ?? this.#migrations.current
+    if (transaction) await prepareRebuild(transaction)
+  }
+
+  /** Does the same before a DROP TABLE, if its table has child rows. */
+  async keepChildRows(drop: string): Promise<void> {
+    const transaction = (await this.#transaction) ?? this.#migrations.current
+    if (transaction) await keepChildRows(drop, transaction)
   }
 }

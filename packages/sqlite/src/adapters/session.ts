@@ -10,6 +10,7 @@ import {
   type TransactionSettings,
   unawaitedOf,
 } from '../client/transaction.ts'
+import { quotedName } from '../engine/driver.ts'
 import { refusal, SqlError } from '../engine/errors.ts'
 import { isRead, tokensOf } from '../engine/sql-text.ts'
 import type { Params, Table } from '../engine/values.ts'
@@ -35,6 +36,8 @@ export class Session {
   foreignKeys: boolean | undefined
   /** Ends the error of a single statement that leaves a row without its parent. */
   orphanAdvice = 'run the related statements in one transaction'
+  /** Set if the program's `PRAGMA foreign_keys` can reach another process than its statements. */
+  canMissPragmas = false
   readonly clock: CallClock
   readonly #db: Database
   readonly #settings: TransactionSettings
@@ -71,23 +74,20 @@ export class Session {
   }
 
   /**
-   * Whether a statement drops a table after a different connection has turned foreign keys off. An
-   * ORM's own driver has only one connection, so the program expects no cascade.
+   * Whether a statement drops a table while the program may have turned foreign keys off on another
+   * connection. An ORM's own driver has only one connection, so the program expects no cascade.
    */
   isUnprotectedDrop(sql: string): boolean {
-    if (this.#shared.#lastForeignKeys || this.#hasSetForeignKeys) return false
-    const [verb, object] = /\bdrop\b/i.test(sql) ? tokensOf(sql) : []
-    return verb?.name === 'drop' && object?.name === 'table'
+    const shared = this.#shared
+    const areKeysOn = shared.canMissPragmas ? this.#hasSetForeignKeys : shared.#lastForeignKeys
+    return !areKeysOn && droppedTable(sql) !== null
   }
 
-  /**
-   * Applies a `PRAGMA foreign_keys = ON` of a transaction to later calls. SQLite ignores it there,
-   * so a later DROP TABLE must still not cascade.
-   */
-  restoreKeysFromTransaction(): void {
-    if (this.foreignKeys !== false) return
+  /** Turns foreign keys on for this connection, and for the whole ORM. */
+  restoreForeignKeys(): void {
     this.foreignKeys = true
-    this.#hasSetForeignKeys = false
+    this.#shared.foreignKeys = true
+    this.#shared.#lastForeignKeys = true
   }
 
   async begin(settings: TransactionSettings = {}): Promise<OpenTransaction> {
@@ -143,10 +143,44 @@ export class Session {
   }
 }
 
-/** Turns foreign keys off in a transaction, so that DROP TABLE does not cascade. */
-export async function prepareRebuild(transaction: {
+interface Queryable {
   table(sql: string): Promise<Table>
-}): Promise<void> {
+}
+
+const foreignKeysQuery = `SELECT key."table", child.name, key."from"
+  FROM sqlite_schema child, pragma_foreign_key_list(child.name) key
+  WHERE child.type = 'table' ORDER BY 1, 2, 3`
+
+/**
+ * Turns foreign keys off before a DROP TABLE, and returns true, if its table has child rows.
+ * Otherwise they stay on, for the cascades of the transaction's other statements.
+ */
+export async function keepChildRows(drop: string, transaction: Queryable): Promise<boolean> {
+  const dropped = droppedTable(drop)
+  for (const key of (await transaction.table(foreignKeysQuery)).rows) {
+    const [parent = '', child = '', column = ''] = key.map(String)
+    if (comparableName(parent) !== dropped || child.toLowerCase() === parent.toLowerCase()) continue
+    const query = `SELECT 1 FROM ${quotedName(child)} WHERE ${quotedName(column)} NOTNULL LIMIT 1`
+    if ((await transaction.table(query)).rows.length === 0) continue
+    await prepareRebuild(transaction)
+    return true
+  }
+  return false
+}
+
+function droppedTable(sql: string): string | null {
+  const tokens = /\bdrop\b/i.test(sql) ? tokensOf(sql).filter(({ text }) => text !== ';') : []
+  const isDrop = tokens[0]?.text === 'drop' && tokens[1]?.text === 'table'
+  return isDrop ? comparableName(tokens.at(-1)?.name ?? '') : null
+}
+
+/** Ignores case, and the quotes that SQL doubles within a name. */
+function comparableName(name: string): string {
+  return name.toLowerCase().replace(/['"`]/g, '')
+}
+
+/** Turns foreign keys off in a transaction, so that DROP TABLE does not cascade. */
+export async function prepareRebuild(transaction: Queryable): Promise<void> {
   const { rows } = await transaction.table('PRAGMA foreign_keys')
   if (!rows[0]?.[0]) return
   await transaction.table(foreignKeysOff)

@@ -70,16 +70,15 @@ export function runnerClass(Base: RunnerClass, context: RunnerContext): RunnerCl
     keepsOrder: true,
   }
   return class KontikiQueryRunner extends Base {
-    // As with TypeORM's own drivers, `PRAGMA foreign_keys` applies to all runners.
-    readonly #connection = new OrmConnection(session, migrations, settings)
+    readonly #session = session.acquire()
+    readonly #connection = new OrmConnection(this.#session, migrations, settings)
     readonly #levels = new TransactionLevels(this, this.#connection, QueryFailedError)
     #hasRolledBack = false
 
     async query(sql: string, params?: unknown, isStructured = false): Promise<unknown> {
       const control = transactionControl(sql)
       if (control !== null) this.#hasRolledBack = control === 'rollback'
-      const isAtomic = this.#connection.inTransaction || migrations.current
-      if (isAtomic && session.isUnprotectedDrop(sql)) await this.#connection.prepareRebuild()
+      if (session.isUnprotectedDrop(sql)) await this.#connection.keepChildRows(sql)
       const result = await runQuery(context, this, this.#connection, sql, params)
       return isStructured ? result : result.raw
     }
@@ -100,6 +99,7 @@ export function runnerClass(Base: RunnerClass, context: RunnerContext): RunnerCl
       const isOpen = this.#connection.inTransaction
       // Programs for SQLite use runners after their release. Only a failed transaction must stop.
       this.isReleased ||= isOpen || this.#hasRolledBack
+      session.release(this.#session)
       await this.#connection.rollback()
       await super.release()
       if (isOpen && !this.isTransactionActive) throw rawBeginError()

@@ -1,6 +1,6 @@
 /** What a client takes for its connection to SQLite: a transaction, and `PRAGMA foreign_keys`. */
 import type { OperationSettings } from 'kontiki'
-import { noResult, prepareRebuild, type Session } from '../adapters/session.ts'
+import { keepChildRows, noResult, type Session } from '../adapters/session.ts'
 import type { Database } from '../client/database.ts'
 import type { OpenTransaction } from '../client/transaction.ts'
 import { refusal, SqlError } from '../engine/errors.ts'
@@ -18,8 +18,8 @@ export interface SharedState {
   readonly rebuilds: Rebuilds
   /**
    * Passes `PRAGMA foreign_keys` on to new connections. Clients open a connection for each call,
-   * so a migration that was written for a file sends the pragma on a connection of its own. If that
-   * had no effect, as on libSQL's server, its DROP TABLE would delete the child rows.
+   * so a migration that was written for a file sends the pragma on a connection of its own. That
+   * call can reach another instance, so DROP TABLE cascades only after its own connection's ON.
    */
   readonly session: Session
 }
@@ -30,6 +30,7 @@ interface Open {
   readonly isReadOnly: boolean
   /** The savepoints, if SAVEPOINT has begun the transaction. Releasing the first commits it. */
   readonly savepoints: string[] | null
+  hasKeptChildRows?: boolean
 }
 
 type State =
@@ -143,7 +144,9 @@ export class Connection {
       const { rebuilds } = this.#shared
       if (rebuilds.takeRename(error, sql)) return noResult
       if (this.#session.foreignKeys !== false && !this.#session.isUnprotectedDrop(sql)) throw error
-      await rebuilds.dropAndRename(error, sql, nextSql)
+      await rebuilds.dropAndRename(error, sql, nextSql).catch((last) => {
+        throw this.#session.isUnprotectedDrop(sql) ? withDropAdvice(last) : last
+      })
       return noResult
     }
   }
@@ -165,32 +168,39 @@ export class Connection {
       case 'beginReadOnly':
         throw new SqlError('SQLITE_ERROR', 'cannot start a transaction within a transaction')
       case 'commit':
-        await this.#commit(transaction)
+        await this.#commit(open)
         return noResult
       case 'savepoint':
       case 'release':
       case 'rollbackTo':
         await transaction.exec(bound.sql)
-        if (followSavepoint(open.savepoints, statement) === 0) await this.#commit(transaction)
+        if (followSavepoint(open.savepoints, statement) === 0) await this.#commit(open)
         return noResult
       case 'write':
         if (open.isReadOnly) {
           throw new StatementError('SQLITE_READONLY', 'a read-only transaction cannot write')
         }
-        if (this.#session.isUnprotectedDrop(bound.sql)) await prepareRebuild(transaction)
+        if (this.#session.isUnprotectedDrop(bound.sql))
+          open.hasKeptChildRows ||= await keepChildRows(bound.sql, transaction)
     }
     return await transaction.table(bound.sql, bound.params)
   }
 
-  async #commit(transaction: OpenTransaction): Promise<void> {
+  async #commit({ transaction, hasKeptChildRows }: Open): Promise<void> {
     try {
       await transaction.commit()
       this.#state = autocommit
     } catch (error) {
       await this.#fail(error, true)
-      throw error
+      throw hasKeptChildRows ? withDropAdvice(error) : error
     }
   }
+}
+
+function withDropAdvice(error: unknown): unknown {
+  if (!(error instanceof SqlError) || error.code !== 'SQLITE_CONSTRAINT_FOREIGNKEY') return error
+  const advice = 'to let DROP TABLE cascade, send PRAGMA foreign_keys = ON in the same script'
+  return new SqlError(error.code, `${error.message}; ${advice}`)
 }
 
 function savepointName(sql: string): string {

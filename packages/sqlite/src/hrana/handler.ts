@@ -57,6 +57,7 @@ export function libsqlHandler(
   lockSettingsOf(ofTransactions)
   if (settings.timeoutMs !== undefined) checkTime('timeoutMs', settings.timeoutMs)
   const session = new Session(db, ofTransactions)
+  session.canMissPragmas = true
   const { timeoutMs } = settings
   const shared: SharedState = { db, timeoutMs, session, rebuilds: new Rebuilds(session) }
   const streams = new OpenStreams(clockOf(db))

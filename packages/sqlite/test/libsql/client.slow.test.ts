@@ -48,7 +48,11 @@ const programs: Record<string, (client: Untyped) => Promise<unknown>> = {
   'a reading batch': async (client) => (await client.batch(['SELECT * FROM parents'], 'read'))[0],
   'a rollback': (client) => inTransaction(client, ['DELETE FROM parents'], 'rollback'),
   'a cascade': (client) => inTransaction(client, ['DELETE FROM parents']),
-  'a rebuild with keys on': (client) => each(client, rebuild),
+  'a rebuild with keys on': (client) => client.executeMultiple(on + rebuild.join(';')),
+  'a batch that drops a parent, and then its children': (client) =>
+    client
+      .batch(['DROP TABLE parents', 'DROP TABLE children', ...schema.split(';')])
+      .then(() => {}),
   'a rebuild in migrate': (client) => client.migrate([off, ...rebuild, on]).then(() => {}),
   'a rebuild in a script': (client) =>
     client.executeMultiple(`${off} BEGIN; ${rebuild.join(';')}; COMMIT`),

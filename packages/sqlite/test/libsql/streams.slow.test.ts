@@ -241,3 +241,22 @@ test('a transaction can turn foreign keys off, to rebuild a table', async () => 
   expect(codes).toEqual(Array(6).fill('ok'))
   expect(await column(db, 'SELECT name FROM children JOIN parents ON id = parent')).toEqual(['a'])
 })
+
+test.each(['CASCADE', 'SET NULL'])('DROP TABLE does not %s after a lost pragma', async (action) => {
+  const { db, handler } = await start(family.replace('CASCADE', action))
+  const send = async (request: object, to = handler) =>
+    (await new RawStream(to).send(request, close))[0]
+  await send(execute('PRAGMA foreign_keys = OFF'), libsqlHandler(db))
+  await send(execute('PRAGMA foreign_keys = ON'))
+  const drop = 'DROP TABLE main."Parents";'
+  const advice = 'to let DROP TABLE cascade'
+  expect((await send(execute(drop))).message).toContain(advice)
+  expect((await send(transactionBatch(drop))).step_errors[2].message).toContain(advice)
+  const create = 'CREATE TABLE parents (id INTEGER PRIMARY KEY, name)'
+  await send(transactionBatch(drop, create, "INSERT INTO parents VALUES (1, 'a')"))
+  const query = 'SELECT name FROM children JOIN parents ON id = parent'
+  expect(await column(db, query)).toEqual(['a'])
+
+  expect(await new RawStream(handler).codes('PRAGMA foreign_keys = ON', drop)).toEqual(['ok', 'ok'])
+  expect(await column(db, 'SELECT * FROM children WHERE parent')).toEqual([])
+})

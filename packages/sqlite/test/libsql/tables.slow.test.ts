@@ -5,7 +5,16 @@ import { libsqlHandler } from '../../src/libsql.ts'
 import { testAtomicity } from '../atomicity-table.ts'
 import { loadLibraries, type Untyped } from '../orm-libraries.ts'
 import { byHand, type Subject, subjectsWith } from '../orm-subjects.ts'
-import { inTransaction, off, on, rebuild, runAll, testRebuilds } from '../rebuild-table.ts'
+import {
+  commonWays,
+  inTransaction,
+  off,
+  on,
+  rebuild,
+  runAll,
+  testRebuilds,
+  type Way,
+} from '../rebuild-table.ts'
 
 let createClient: (config: object) => Untyped
 
@@ -46,13 +55,23 @@ describe('faults', () => {
 
 const script = ({ orm }: Subject, ...all: string[]) => orm.executeMultiple(all.join(';'))
 
+/** With a file these ways cascade. The handler cannot know that no pragma has gone elsewhere. */
+const waysWithKeysOn = [
+  ['no pragma', 'refuse'],
+  ['no pragma, in a transaction', 'keepAll'],
+  ['off and on, then a transaction', 'keepAll'],
+  ['off within an earlier transaction', 'keepAll'],
+].map(([name = '', may]) => [name, { ...commonWays[name], may } as Way])
+
 describe('rebuilds', () => {
   testRebuilds({
     open,
     openUsual: (file) => connect({ url: `file:${file.name}` }),
     ways: {
+      ...Object.fromEntries(waysWithKeysOn),
+      'on in a script': { run: (client) => script(client, on, ...rebuild) },
       migrate: { run: ({ orm }) => orm.migrate(rebuild) },
-      'no pragma, in a batch': { run: ({ orm }) => orm.batch(rebuild) },
+      'no pragma, in a batch': { run: ({ orm }) => orm.batch(rebuild), may: 'keepAll' },
       'off, then a batch': { run: ({ orm, all }) => all(off).then(() => orm.batch(rebuild)) },
       'off within a batch': { run: ({ orm }) => orm.batch([off, ...rebuild]), may: 'keepAll' },
       'off in a script': { run: (client) => script(client, off, ...rebuild, on) },
