@@ -30,7 +30,11 @@ test.each(adapters)("%s lists Kontiki's tables only on request", async (_, openS
     expect(await all("SELECT 1, name FROM sqlite_schema WHERE name GLOB '_kontiki_*'")).not.toEqual(
       [],
     )
-    expect(await all('SELECT name FROM shop')).toEqual([{ name: '_kontiki_shop' }])
+    const named = 'SELECT name FROM shop WHERE name NOT IN (SELECT name FROM sqlite_master)'
+    expect(await all(named)).toEqual([{ name: '_kontiki_shop' }])
+    expect(await all('SELECT name FROM sqlite_master ORDER BY name LIMIT 1')).toEqual([
+      { name: 'shelf' },
+    ])
   }
   await check(subject)
   await subject.transaction(check)

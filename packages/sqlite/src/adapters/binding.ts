@@ -4,6 +4,7 @@ import { knownOptions } from 'kontiki/internal/library'
 import { type TransactionSettings, transactionOptions } from '../client/transaction.ts'
 import { tokensOf } from '../engine/sql-text.ts'
 import { objectOf, type Params, type Table } from '../engine/values.ts'
+import { withOriginalTables, withoutOwnTables } from './own-tables.ts'
 
 /** The last argument of an adapter. The settings of `Database.begin` apply to each transaction. */
 export interface AdapterSettings extends TransactionSettings {
@@ -30,12 +31,14 @@ const realCastPattern = /\(\+CAST\((\?\d*) AS REAL\)\)/g
 /**
  * Wraps number parameters in `+CAST(? AS REAL)`: all, or those that `asReal` selects. Other
  * integers are bound as INTEGER. The `+` removes the CAST's affinity, as a plain `?` has none.
+ * Also hides Kontiki's tables from a query of the schema.
  */
 export function bind(
-  sql: string,
+  given: string,
   values: readonly unknown[] = [],
   asReal: boolean | readonly boolean[] = false,
 ): [sql: string, params: Params] {
+  const sql = withoutOwnTables(given, values)
   const isNull = (value: unknown) => asReal === true && (value === undefined || Number.isNaN(value))
   const params = values.map((value) => (isNull(value) ? null : value))
   if (asReal === false) return [sql, params as Params]
@@ -52,9 +55,9 @@ export function bind(
   return [changed + sql.slice(from), params as Params]
 }
 
-/** Returns the column names of a result, without the casts that `bind` has added. */
+/** Returns the column names of a result, without the SQL that `bind` has added. */
 export function columnNames({ columns }: Pick<Table, 'columns'>): string[] {
-  return columns.map((name) => name.replace(realCastPattern, '$1'))
+  return columns.map((name) => withOriginalTables(name).replace(realCastPattern, '$1'))
 }
 
 export function rowObjects(table: Pick<Table, 'columns' | 'rows'>): object[] {

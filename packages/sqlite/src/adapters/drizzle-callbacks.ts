@@ -25,11 +25,9 @@ export function drizzleResult(
 
 export function drizzleResults(
   tables: readonly Table[],
-  batch: readonly { sql: string; params: object; method: DrizzleMethod }[],
+  batch: readonly { method: DrizzleMethod }[],
 ): DrizzleResult[] {
-  return batch.map(({ sql, params, method }, i) =>
-    drizzleResult(withoutOwnTables(tables[i] as Table, sql, params), method),
-  )
+  return batch.map(({ method }, i) => drizzleResult(tables[i] as Table, method))
 }
 
 /**
@@ -69,8 +67,11 @@ export function drizzleCallbacks(
   return [
     async (sql, params, method) => {
       if (transactionControl(sql) !== null) throw sharedConnectionError(sql)
-      return drizzleResult(withoutOwnTables(await db.table(sql, params), sql, params), method)
+      return drizzleResult(await db.table(withoutOwnTables(sql, params), params), method)
     },
-    async (batch) => drizzleResults(await db.tables(batch), batch),
+    async (batch) => {
+      const hiding = batch.map((one) => ({ ...one, sql: withoutOwnTables(one.sql, one.params) }))
+      return drizzleResults(await db.tables(hiding), batch)
+    },
   ]
 }

@@ -14,7 +14,6 @@ import {
 } from './drizzle-callbacks.ts'
 import { DrizzleTransaction } from './drizzle-transactions.ts'
 import { DrizzleCallback } from './drizzle-unawaited.ts'
-import { withoutOwnTables } from './own-tables.ts'
 import { checkDatabase, Session, transactionControl } from './session.ts'
 
 /** Loads a module of Drizzle on first use, so that importing the adapter needs no Drizzle. */
@@ -51,10 +50,7 @@ export function openDrizzle<Schema extends Record<string, unknown>>(
   const paced =
     (execute: Execute): Execute =>
     (sql, params) =>
-      pacer(
-        session.clock,
-        execute(sql, params).then((table) => withoutOwnTables(table, sql, params)),
-      )
+      pacer(session.clock, execute(sql, params))
   const alone = paced(async (sql, params) => {
     if (transactionControl(sql) !== null) throw sharedConnectionError(sql)
     return session.table(...bind(sql, params, nativeValues))

@@ -9,7 +9,6 @@ import type { Table } from '../engine/values.ts'
 import { type AdapterSettings, adapterSettings, bind, rowObjects } from './binding.ts'
 import { Connection, lockMark, rolledBackError } from './knex-connection.ts'
 import { withCodeInMessage, withSingleQuotedPattern } from './knex-sqlite3.ts'
-import { withoutOwnTables } from './own-tables.ts'
 import { checkDatabase, migratorTimeout, Session } from './session.ts'
 
 /** The part of Knex's configuration that connects it to a database. */
@@ -173,8 +172,7 @@ async function runQuery(
   const sql = withSingleQuotedPattern(query.sql)
   let table: Table
   try {
-    const bound = bind(sql, params, asReal)
-    table = withoutOwnTables(await connection.execute(...bound, query.method, settings), ...bound)
+    table = await connection.execute(...bind(sql, params, asReal), query.method, settings)
   } catch (error) {
     // The messages of better-sqlite3 have no code.
     throw nativeValues ? error : withCodeInMessage(error)

@@ -17,7 +17,6 @@ import {
   withCopiedRootNodes,
 } from './kysely-counters.ts'
 import { MigrationRecord, precedesLock } from './kysely-migrator.ts'
-import { withoutOwnTables } from './own-tables.ts'
 import {
   alreadyOpenError,
   checkDatabase,
@@ -152,10 +151,10 @@ class Connection implements KyselyConnection {
     if (this.#notActiveError !== null && !isRead(sql)) throw this.#notActiveError
     if (this.#transaction !== null && this.#session.isUnprotectedDrop(sql))
       await keepChildRows(sql, this.#transaction)
-    const whole = await (this.#migrationRecord === null
-      ? this.#table(sql, params, precedesLock(sql, query.parameters) ? migratorTimeout : undefined)
+    const limits = precedesLock(query.sql, query.parameters) ? migratorTimeout : undefined
+    const table = await (this.#migrationRecord === null
+      ? this.#table(sql, params, limits)
       : this.#migrate(this.#migrationRecord, sql, params, query.query))
-    const table = withoutOwnTables(whole, sql, params)
     if (this.#transaction === null) return plainResult(table) as KyselyResult<Shape>
     return deferredResult(table, this.#kysely, query.query) as KyselyResult<Shape>
   }

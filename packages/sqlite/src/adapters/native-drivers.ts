@@ -3,6 +3,7 @@ import { isDate } from 'node:util/types'
 import { statementsOf, tokensOf, withPlainParameters } from '../engine/sql-text.ts'
 import { isPlainObject, type Params } from '../engine/values.ts'
 import { bind } from './binding.ts'
+import { withoutOwnTables } from './own-tables.ts'
 
 export interface NativeDriver {
   /** Converts a statement and its parameters: an array, or an object with named values. */
@@ -79,9 +80,9 @@ function bindValues(
     return bind(sql, values, isReal !== null && values.map(needsCast))
   }
   const entries = Object.entries(params).map(([name, value]) => [name, toSqlValue(value)] as const)
-  if (entries.length === 0) return [sql, []]
+  if (entries.length === 0) return bind(sql)
   if (!entries.some(([, value]) => needsCast(value)))
-    return [sql, Object.fromEntries(entries) as Params]
+    return [withoutOwnTables(sql, params), Object.fromEntries(entries) as Params]
   const byBareName = new Map(entries.map(([name, value]) => [name.replace(/^[:@$]/, ''), value]))
   const plain = withPlainParameters(sql, tokensOf(sql))
   const values = plain.slots.map((name) => byBareName.get(String(name)))

@@ -3,7 +3,6 @@ import { parseForeignKeys } from '../client/foreign-keys.ts'
 import { SqlError } from '../engine/errors.ts'
 import type { Params, Table } from '../engine/values.ts'
 import type { MigrationScope, OrmTransaction } from './migration-scope.ts'
-import { withoutOwnTables } from './own-tables.ts'
 import {
   alreadyOpenError,
   drainStatements,
@@ -51,8 +50,7 @@ export class OrmConnection {
     // SQLite ignores this pragma in a transaction, but the ORM does not take a migration for one.
     if (transaction && !this.inTransaction && parseForeignKeys(sql) === 'on')
       this.#session.restoreForeignKeys()
-    const table = await (transaction?.table(sql, params) ?? this.#runAlone(sql, params))
-    return withoutOwnTables(table, sql, params)
+    return await (transaction?.table(sql, params) ?? this.#runAlone(sql, params))
   }
 
   #runAlone(sql: string, params?: Params): Promise<Table> {

@@ -1,16 +1,68 @@
 /** Hides Kontiki's own tables from schema tools, which would try to parse, compare or drop them. */
-import type { Table } from '../engine/values.ts'
+import { firstWordOf, type Token, tokensOf } from '../engine/sql-text.ts'
+import { findTableNames } from '../engine/table-names.ts'
 
 const listsTables = /\b(sqlite_master|sqlite_schema|(pragma_)?table_list)\b/i
+const listPragma = /^\s*pragma\s+table_list[\s;]*$/i
 
-/** Matches the name of such a table or of its index, its definition, and TypeORM's DROP for it. */
-const ownTablePattern = /^(sqlite_autoindex_|(CREATE|DROP) TABLE "?)?_kontiki_/
+/** SQLite's lists of tables, each with the column that names the table. */
+const nameColumns = new Map([
+  ['sqlite_master', 'tbl_name'],
+  ['sqlite_schema', 'tbl_name'],
+  ['pragma_table_list', 'name'],
+])
 
-/** Removes Kontiki's tables from a list of tables, unless the statement asks for them by name. */
-export function withoutOwnTables(table: Table, sql: string, params: object = []): Table {
-  if (table.rows.length === 0 || !listsTables.test(sql)) return table
+/** Matches the tokens that can follow a table, and are not its alias. */
+const followsTable = new RegExp(
+  `^([,);]|${[
+    'where|group|having|window|order|limit|union|except|intersect',
+    'join|natural|left|right|full|inner|cross|on|using',
+  ].join('|')})$`,
+)
+
+/** Unlike GLOB, a comparison lets the query stay on the event loop. */
+const isNotOwn = "NOT BETWEEN '_kontiki_' AND '_kontiki_~'"
+
+/** Matches a subquery of `withoutOwnTables`. Group 1 is the text that it has replaced. */
+const subqueryPattern = new RegExp(
+  String.raw`\(SELECT \*[\w ,]* FROM (\S+) WHERE \w+ ${isNotOwn}\)(\[\w+\])?`,
+  'g',
+)
+
+/**
+ * Replaces each list of tables in a query by a subquery without Kontiki's tables, unless the query
+ * asks for them by name. A WITH clause would collide with the one that a transaction adds.
+ */
+export function withoutOwnTables(sql: string, params: object = []): string {
+  if (!listsTables.test(sql)) return sql
   const namesOwnTable = (value: unknown) => typeof value === 'string' && /_kontiki\\?_/.test(value)
-  if ([sql, ...Object.values(params)].some(namesOwnTable)) return table
-  const isOwn = (value: unknown) => typeof value === 'string' && ownTablePattern.test(value)
-  return { ...table, rows: table.rows.filter((row) => !row.some(isOwn)) }
+  if ([sql, ...Object.values(params)].some(namesOwnTable)) return sql
+  if (listPragma.test(sql)) return withoutOwnTables('SELECT * FROM pragma_table_list')
+  if (!/^(select|with|values)$/.test(firstWordOf(sql))) return sql
+  const tokens = tokensOf(sql)
+  const selectsAll = tokens.some(({ text }, at) => text === '*' && tokens[at - 1]?.text !== '(')
+  const rowid = tokens.find(({ name }) => /^(rowid|oid|_rowid_)$/.test(name))?.name
+  // A subquery has a rowid only as a column of its own, which `*` would show.
+  if (rowid !== undefined && selectsAll) return sql
+  const columns = rowid === undefined ? '*' : `*, ${rowid} AS ${rowid}`
+  let [changed, from] = ['', 0]
+  for (const at of findTableNames(tokens.map(({ text }) => text))) {
+    const { name } = tokens[at] as Token
+    const column = nameColumns.get(name)
+    const last = tokens[at + 1]?.text === '(' && tokens[at + 2]?.text === ')' ? at + 2 : at
+    const next = tokens[last + 1]?.text ?? ';'
+    if (column === undefined || /^(\(|not|indexed)$/.test(next)) continue
+    const { start } = tokens[tokens[at - 1]?.text === '.' ? at - 2 : at] as Token
+    const { end } = tokens[last] as Token
+    const source = `FROM ${sql.slice(start, end)} WHERE ${column} ${isNotOwn}`
+    const alias = followsTable.test(next) ? `[${name}]` : ''
+    changed += `${sql.slice(from, start)}(SELECT ${columns} ${source})${alias}`
+    from = end
+  }
+  return changed + sql.slice(from)
+}
+
+/** Restores the name of a column without an alias, which is its SQL. */
+export function withOriginalTables(column: string): string {
+  return column.replace(subqueryPattern, '$1')
 }

@@ -8,7 +8,6 @@ import { quotedName } from '../engine/driver.ts'
 import { SqlError } from '../engine/errors.ts'
 import { statementsOf } from '../engine/sql-text.ts'
 import { adapterSettings } from './binding.ts'
-import { withoutOwnTables } from './own-tables.ts'
 import {
   bindForPrisma,
   type PrismaAdapterSettings,
@@ -130,10 +129,8 @@ function queryable(
   session: Pick<Session, 'table'>,
   settings: PrismaAdapterSettings,
 ): PrismaQueryable {
-  const run = async (query: PrismaQuery) => {
-    const bound = bindForPrisma(query, settings)
-    return withoutOwnTables(await session.table(...bound).catch(throwForPrisma), ...bound)
-  }
+  const run = (query: PrismaQuery) =>
+    session.table(...bindForPrisma(query, settings)).catch(throwForPrisma)
   return {
     ...adapterInfo,
     executeRaw: async (query) => (await run(query)).changes,

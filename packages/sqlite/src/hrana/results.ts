@@ -1,6 +1,5 @@
 /** Binds a statement so that its result has types, and converts that result for the client. */
 import { bind, columnNames } from '../adapters/binding.ts'
-import { withoutOwnTables } from '../adapters/own-tables.ts'
 import { typedResultMark } from '../engine/sql-text.ts'
 import type { Params, SqlValue, Table } from '../engine/values.ts'
 import { withParameterNames } from './parameters.ts'
@@ -50,7 +49,7 @@ export function toResult(
 ): StatementResult {
   const { verb } = statement
   const isTyped = table.columns[0]?.includes('\0') ?? false
-  const rows = wantsRows ? withoutOwnTables(table, statement.sql).rows : []
+  const rows = wantsRows ? table.rows : []
   // Read only the counters that are sent: in a transaction, each that is read can conflict.
   const changes = isRowChange(verb) ? table.changes : 0
   const isInsert = verb === 'insert' || verb === 'replace'

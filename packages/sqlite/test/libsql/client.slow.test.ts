@@ -71,6 +71,17 @@ const programs: Record<string, (client: Untyped) => Promise<unknown>> = {
     client.migrate(rebuild).then(() => each(client, ['DELETE FROM parents'])),
 }
 
+const schemaQueries = [
+  'SELECT count(*), group_concat(upper(name)) FROM sqlite_schema',
+  'SELECT sqlite_master.name FROM "sqlite_master" ORDER BY 1 LIMIT 1',
+  'SELECT name FROM main.sqlite_master ORDER BY rowid DESC',
+  'SELECT (SELECT count(*) FROM sqlite_master), EXISTS (SELECT * FROM sqlite_master m WHERE 0)',
+  'SELECT p.name FROM sqlite_master AS m, pragma_table_info(m.name) p',
+  'WITH t AS (SELECT 1 FROM sqlite_master LEFT JOIN sqlite_schema s USING (name)) SELECT * FROM t',
+  "SELECT count(*) FROM pragma_table_list() WHERE schema = 'main'",
+]
+for (const sql of schemaQueries) programs[sql] = (client) => client.execute(sql)
+
 async function observe(client: Untyped, program: (client: Untyped) => Promise<unknown>) {
   onTestFinished(() => client.close())
   const shown = (result: Untyped) => result && [result.columns, result.columnTypes, result.rows]
