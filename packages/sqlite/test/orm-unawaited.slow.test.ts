@@ -7,9 +7,9 @@ import { integer, sqliteTable, text } from 'drizzle-orm/sqlite-core'
 import { warnOnce } from 'kontiki/internal/library'
 import { beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { drizzle } from '../src/drizzle.ts'
-import type { Database } from '../src/index.ts'
+import { type Database, kyselyDialect } from '../src/index.ts'
 import { loadLibraries, type Untyped } from './orm-libraries.ts'
-import { allSubjects, type Subject } from './orm-subjects.ts'
+import { allSubjects, type Subject, wrapKysely } from './orm-subjects.ts'
 import { SimulatedCopy, untilTestEnds } from './transactions/simulated.ts'
 
 let libraries: Untyped
@@ -292,8 +292,6 @@ describe.each(withCallbacks)('with %s', (name, openSubject) => {
   }
   const whole = { hasFailed: false, balances: [70, 130] }
   const nothing = { hasFailed: true, balances: unchanged }
-  // Kysely 0.29 refuses statements as soon as the callback has ended.
-  const wholeIfPossible = name === 'Kysely' ? nothing : whole
 
   test('a callback that awaits everything gets no warning', async () => {
     const hasWarned = watchWarning()
@@ -339,20 +337,41 @@ describe.each(withCallbacks)('with %s', (name, openSubject) => {
     surviveUnhandled()
     const hasWarned = watchWarning()
     const { hasFailed, balances } = await transact(async (tx) => void transfer(tx, 30))
-    expect({ hasFailed, balances }).toEqual(wholeIfPossible)
-    expect(hasFailed || hasWarned()).toBe(true)
+    expect({ hasFailed, balances }).toEqual(whole)
+    expect(hasWarned()).toBe(true)
   })
 
   test('a nested transaction waits for such a function too', async () => {
     surviveUnhandled()
     const nested = (tx: Subject) => tx.transaction(async (own) => void transfer(own, 30))
-    expect([whole, wholeIfPossible]).toContainEqual(await transact(nested))
+    expect(await transact(nested)).toEqual(whole)
   })
 
   test('a failure in such a function fails the transaction', async () => {
     surviveUnhandled()
     expect(await transact(async (tx) => void transfer(tx, 300))).toEqual(nothing)
   })
+})
+
+test('a statement that Kysely refuses during a commit fails no other transaction', async () => {
+  surviveUnhandled()
+  const { Kysely, DummyDriver, CompiledQuery } = libraries.latestKysely
+  const db = open()
+  const dialect = kyselyDialect(db, libraries.latestKysely)
+  const stalled = Object.assign(new DummyDriver(), { commitTransaction: () => new Promise(ignore) })
+  const neighbour = new Kysely({ dialect: { ...dialect, createDriver: () => stalled } })
+  const late = await new Promise<Untyped>((resolve) => neighbour.transaction().execute(resolve))
+  const driver = dialect.createDriver()
+  const commitTransaction = (connection: object) => {
+    void late.executeQuery(CompiledQuery.raw('SELECT 1'))
+    return driver.commitTransaction(connection)
+  }
+  const createDriver = () => ({ ...driver, commitTransaction })
+  const reported = once(process, 'unhandledRejection')
+  const orm = wrapKysely(new Kysely({ dialect: { ...dialect, createDriver } }))
+  await orm.transaction((tx) => tx.all(addSql(2, 30)))
+  expect((await reported)[0].message).toContain('already committing')
+  expect(await balancesOf(db)).toEqual([100, 130])
 })
 
 test('a loop of statements that waits for the commit is refused, and does not hang', async () => {

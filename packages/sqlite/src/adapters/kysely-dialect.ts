@@ -3,12 +3,13 @@ import { setImmediate as nextTurn } from 'node:timers/promises'
 import type { OperationSettings } from 'kontiki'
 import { paceMethods } from 'kontiki/internal/library'
 import type { Database } from '../client/database.ts'
-import { type OpenTransaction, unawaitedOf } from '../client/transaction.ts'
+import type { OpenTransaction } from '../client/transaction.ts'
 import { quotedName } from '../engine/driver.ts'
 import { SqlError } from '../engine/errors.ts'
 import { isRead } from '../engine/sql-text.ts'
 import type { Params, Table } from '../engine/values.ts'
 import { type AdapterSettings, adapterSettings, bind } from './binding.ts'
+import { withDrainedCallbacks } from './kysely-callbacks.ts'
 import {
   deferredResult,
   type KyselyNode,
@@ -28,9 +29,6 @@ import {
   Session,
   transactionControl,
 } from './session.ts'
-
-/** Kysely 0.29 refuses statements as soon as the callback of a transaction has ended. */
-const lateRefusal = /^Transaction is already committing/
 
 interface KyselyQuery {
   sql: string
@@ -94,7 +92,7 @@ export function kyselyDialect<Adapter, Introspector, Compiler, Kysely>(
   })
   return {
     createAdapter: () =>
-      Object.defineProperties(new kysely.SqliteAdapter(), {
+      Object.defineProperties(withDrainedCallbacks(kysely, new kysely.SqliteAdapter()), {
         // Otherwise Kysely 0.29 would run one query at a time.
         supportsMultipleConnections: { value: true },
         // Claim OUTPUT support, so that row counts can be read lazily (see kysely-counters.ts).
@@ -174,9 +172,13 @@ class Connection implements KyselyConnection {
     this.#transaction = await this.#session.begin()
   }
 
+  /** Waits for the statements of its transaction that the program has not awaited. */
+  drain(): Promise<void> {
+    return drainStatements(this.#transaction)
+  }
+
   async commit(): Promise<void> {
-    if (this.#transaction !== null) unawaitedOf(this.#transaction)?.watchRefusals(lateRefusal)
-    await drainStatements(this.#transaction)
+    await this.drain()
     await (this.#migrationRecord === null
       ? this.#end('commit')
       : this.exec('RELEASE kontiki_inner'))

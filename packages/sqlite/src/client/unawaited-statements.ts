@@ -104,13 +104,6 @@ export class UnawaitedStatements {
     }
   }
 
-  /** Makes `check` throw if an ORM's refusal of a late statement is left unhandled. */
-  watchRefusals(pattern: RegExp): void {
-    if (this.#isClosed) return
-    this.#unhandled.watchRefusals(pattern)
-    this.#hasNewFailure = true
-  }
-
   /** Throws if the transaction must not commit. */
   async check(): Promise<void> {
     if (this.#isEndless) throw unawaitedError('keeps starting statements after its callback')
@@ -128,7 +121,6 @@ export class UnawaitedStatements {
     }
     const [unhandled] = this.#unhandled.errors.values()
     if (unhandled !== undefined) throw unhandled
-    if (this.#unhandled.hasRefusal) throw unawaitedError('has ended before one of its statements')
     if (uses.some((use) => !use.isAwaited)) warnOfUnawaited()
   }
 

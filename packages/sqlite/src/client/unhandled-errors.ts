@@ -13,27 +13,10 @@ const wrappersMax = 4
 export class UnhandledErrors {
   /** The errors that are still unhandled, by their promise where Node names it. */
   readonly errors: Map<unknown, object> = new Map()
-  hasRefusal = false
-  /** Matches the message with which an ORM refuses a late statement, without sending it. */
-  #refusalPattern: RegExp | null = null
 
   /** Watches an error until `close`. Node reports it after the current turn of the event loop. */
   watch(error: unknown): void {
     ownersByError.set(Object(error), this)
-    this.#listen()
-  }
-
-  /** Watches for an ORM's own refusals until `close`. They do not name their transaction. */
-  watchRefusals(pattern: RegExp): void {
-    this.#refusalPattern = pattern
-    this.#listen()
-  }
-
-  isRefusal(reason: unknown): boolean {
-    return this.#refusalPattern?.test(Object(reason).message) ?? false
-  }
-
-  #listen(): void {
     if (listeningOwners.size === 0) {
       process.on('uncaughtExceptionMonitor', onUnhandled)
       // The first listener for this event would keep Node from ending the process.
@@ -64,7 +47,6 @@ function onHandled(promise: unknown): void {
 }
 
 function onUnhandled(reason: unknown, promise: unknown): void {
-  for (const owner of listeningOwners) owner.hasRefusal ||= owner.isRefusal(reason)
   let error = Object(reason)
   for (let depth = 0; depth <= wrappersMax; depth++) {
     ownersByError.get(error)?.errors.set(promise, error)
