@@ -258,6 +258,57 @@ test('synchronous nested transactions of Drizzle keep their place among statemen
   expect(await balancesOf(db)).toEqual([10_012_345, 10_012_345])
 })
 
+test('a callback of Drizzle that awaits may leave a raw read unused, but no more', async () => {
+  const db = open()
+  const hasWarned = watchWarning()
+  const read = 'SELECT balance FROM accounts'
+  const transact = (build: (tx: Untyped) => unknown) =>
+    drizzleOn(db).transaction(async (tx: Untyped) => {
+      build(tx)
+      await ofDrizzle(tx).add(2, 30)
+    })
+  await transact((tx) => tx.get(read))
+  expect(hasWarned()).toBe(true)
+  for (const build of [
+    (tx: Untyped) => tx.get(read).balance,
+    (tx: Untyped) => ({ ...tx.get(read) }),
+    (tx: Untyped) => tx.all(`${addSql(1, -30)} RETURNING id`),
+  ])
+    await expect(transact(build)).rejects.toThrow('has not awaited a raw query')
+  const branch = (tx: Untyped) => void (tx.get(read) && ofDrizzle(tx).add(2, 30))
+  await expect(drizzleOn(db).transaction(branch)).rejects.toThrow('has not awaited a raw query')
+  expect(await balancesOf(db)).toEqual([100, 130])
+})
+
+describe('a nested callback of Drizzle that waits for a later statement of the outer one', () => {
+  async function transact(amount: number, finish: (nested: Untyped) => unknown) {
+    const db = open()
+    const error = await drizzleOn(db)
+      .transaction((tx: Untyped) => {
+        const nested = tx.transaction((own: Untyped) =>
+          later.then(() => ofDrizzle(own).add(1, amount)),
+        )
+        const later = ofDrizzle(tx).add(2, 30)
+        return finish(nested)
+      })
+      .then(ignore, ({ code }: Untyped) => code)
+    return [error, ...(await balancesOf(db))]
+  }
+
+  test('commits', async () => {
+    expect(await transact(-30, (nested) => nested.then(() => 1))).toEqual([undefined, 70, 130])
+    expect(await transact(-30, (nested) => nested)).toEqual([undefined, 70, 130])
+  })
+
+  test('never undoes that statement silently', async () => {
+    expect(await transact(-300, (nested) => nested.catch(ignore))).toEqual([undefined, 100, 130])
+    expect(await transact(-300, (nested) => void nested.catch(ignore))).toEqual([
+      'REFUSED',
+      ...unchanged,
+    ])
+  })
+})
+
 test.each(['has no listener', 'removes its listener'])(
   'a transaction hides no unhandled rejection from a program that %s',
   async (name) => {

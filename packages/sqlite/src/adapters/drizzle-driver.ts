@@ -57,15 +57,18 @@ export function openDrizzle<Schema extends Record<string, unknown>>(
   })
   const orm = withObjectRows(proxy, open(alone), alone, config)
   // A proxy sends all statements to one callback, so each transaction needs a proxy of its own.
-  const runIn = (transaction: DrizzleTransaction): typeof orm.transaction => {
-    const callback = new DrizzleCallback(session.clock)
+  const runIn = (
+    transaction: DrizzleTransaction,
+    outer?: DrizzleCallback,
+  ): typeof orm.transaction => {
+    const callback = new DrizzleCallback(session.clock, outer)
     const execute = paced(async (sql, params) =>
-      callback.inOrder(() => transaction.table(...bind(sql, params, nativeValues))),
+      callback.inOrder(async () => transaction.table(...bind(sql, params, nativeValues))),
     )
     return (work, options) =>
       open(execute).transaction((tx) => {
         tx.transaction = (inner) =>
-          callback.nest(inner, () => transaction.nest((nested) => runIn(nested)(inner)))
+          callback.nest(inner, () => transaction.nest((nested) => runIn(nested, callback)(inner)))
         return callback.run(work, withObjectRows(proxy, tx, execute, config))
       }, options)
   }

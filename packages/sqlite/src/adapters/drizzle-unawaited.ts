@@ -4,7 +4,14 @@
  */
 import { isAsyncFunction } from 'node:util/types'
 import type { CallClock } from 'kontiki/internal/library'
-import { UnawaitedStatements, unawaitedError } from '../client/unawaited-statements.ts'
+import { StatementUse } from '../client/statement-use.ts'
+import {
+  UnawaitedStatements,
+  unawaitedError,
+  warnOfUnawaited,
+} from '../client/unawaited-statements.ts'
+import { refusal } from '../engine/errors.ts'
+import { firstWordOf, isRead } from '../engine/sql-text.ts'
 
 const statementMethods = ['run', 'all', 'get', 'values'] as const
 
@@ -14,6 +21,7 @@ type Methods<Result> = Record<(typeof statementMethods)[number], (...all: unknow
 interface RawQuery {
   execute(): Promise<unknown>
   getSQL(): unknown
+  getQuery(): { readonly sql: string }
 }
 
 interface Transaction extends Methods<RawQuery> {
@@ -21,17 +29,27 @@ interface Transaction extends Methods<RawQuery> {
   readonly session: { prepareQuery(...all: unknown[]): Methods<Promise<unknown>> }
 }
 
+/** The promises of the statements that the callback on the stack has started. */
+let startedInCall: Set<unknown> | null = null
+
 export class DrizzleCallback {
   readonly #statements: UnawaitedStatements
+  readonly #outer: DrizzleCallback | undefined
   /** The raw queries that have neither run, nor become a part of another query. */
-  readonly #unusedQueries = new Set<RawQuery>()
+  readonly #unusedQueries = new Map<RawQuery, StatementUse>()
   /** Whether a callback that is not `async` is on the stack. */
   #isInSynchronousCall = false
   /** Resolves after the synchronous nested transactions that this call has begun so far. */
   #nestedEnded: Promise<unknown> | null = null
+  /** Starts each statement that still waits for such a transaction. */
+  readonly #held = new Set<() => void>()
+  /** Whether such statements have started inside a nested transaction. */
+  #hasOverlap = false
+  #hasUndoneOverlap = false
 
-  constructor(clock: CallClock) {
+  constructor(clock: CallClock, outer?: DrizzleCallback) {
     this.#statements = new UnawaitedStatements(clock)
+    this.#outer = outer
   }
 
   /** Calls `work` and waits for its statements. Throws if the transaction must not commit. */
@@ -43,8 +61,14 @@ export class DrizzleCallback {
       // A returned query builder runs only now, and must not overtake the waiting statements.
       if (!(returned instanceof Promise)) await this.#nestedEnded
       const result = await this.#statements.afterCallback(returned)
-      if (this.#unusedQueries.size === 0) return result
-      throw unawaitedError('has not awaited a raw query, which therefore has not run')
+      for (const [query, use] of this.#unusedQueries) {
+        if (this.#wasNeeded(query, use))
+          throw unawaitedError('has not awaited a raw query, which therefore has not run')
+        warnOfUnawaited()
+      }
+      if (!this.#hasUndoneOverlap) return result
+      const problem = 'the rollback of a nested transaction has undone statements of the outer one'
+      throw refusal('the commit', `${problem}; await each nested transaction before you go on`)
     } finally {
       this.#statements.close()
     }
@@ -53,24 +77,60 @@ export class DrizzleCallback {
   /** Starts a statement. A synchronous callback expects its nested transactions to have ended. */
   inOrder<Result>(start: () => Promise<Result>): Promise<Result> {
     const earlier = this.#isInSynchronousCall ? this.#nestedEnded : null
-    return earlier === null ? start() : earlier.then(start)
+    if (earlier === null) return start()
+    return new Promise((resolve) => {
+      const release = (): void => {
+        if (this.#held.delete(release)) resolve(start())
+      }
+      this.#held.add(release)
+      void earlier.then(release)
+    })
   }
 
   /** Starts the nested transaction whose callback is `work`. */
   nest<Result>(work: unknown, start: () => Promise<Result>): Promise<Result> {
     const nested = this.inOrder(start)
-    if (this.#isInSynchronousCall && !isAsyncFunction(work))
-      this.#nestedEnded = nested.catch(() => {})
-    return this.#statements.watch(nested)
+    const ended = nested.catch(() => {
+      this.#hasUndoneOverlap ||= this.#hasOverlap
+    })
+    if (this.#isInSynchronousCall && !isAsyncFunction(work)) this.#nestedEnded = ended
+    return this.#watch(nested)
   }
 
   #call<Tx, Result>(work: (tx: Tx) => Result, tx: Tx): Result {
+    const started = new Set<unknown>()
+    startedInCall = started
     this.#isInSynchronousCall = !isAsyncFunction(work)
     try {
-      return work(tx)
+      const returned = work(tx)
+      if (returned instanceof Promise && !started.has(returned)) this.#releaseAll()
+      return returned
     } finally {
+      startedInCall = null
       this.#isInSynchronousCall = false
     }
+  }
+
+  /** A callback with a promise of its own is asynchronous, and may wait for any held statement. */
+  #releaseAll(): void {
+    for (const release of this.#held) release()
+    for (let outer = this.#outer; outer !== undefined; outer = outer.#outer) {
+      outer.#hasOverlap ||= outer.#held.size > 0
+      for (const release of outer.#held) release()
+    }
+  }
+
+  #watch<Value>(running: Promise<Value>, mayFindNothing = false): Promise<Value> {
+    const promise = this.#statements.watch(running, mayFindNothing)
+    startedInCall?.add(promise)
+    return promise
+  }
+
+  /** A callback that awaits its statements may build a read that it turns out not to need. */
+  #wasNeeded(query: RawQuery, use: StatementUse): boolean {
+    if (this.#statements.hasAwaitedNothing || use.isMistakenForResult) return true
+    const { sql } = query.getQuery()
+    return !/^(select|with)$/.test(firstWordOf(sql)) || !isRead(sql)
   }
 
   #watchBuilders({ session }: Transaction): void {
@@ -79,7 +139,7 @@ export class DrizzleCallback {
       const prepared = prepareQuery(...all)
       for (const name of statementMethods) {
         const start = prepared[name].bind(prepared)
-        prepared[name] = (...values) => this.#statements.watch(start(...values), name === 'get')
+        prepared[name] = (...values) => this.#watch(start(...values), name === 'get')
       }
       return prepared
     }
@@ -91,10 +151,11 @@ export class DrizzleCallback {
       tx[name] = (...all) => {
         const query = build(...all)
         const { execute, getSQL } = query
-        this.#unusedQueries.add(query)
+        const inherited = Object.create(Object.getPrototypeOf(query))
+        this.#unusedQueries.set(query, new StatementUse(query, inherited))
         query.execute = () => {
           this.#unusedQueries.delete(query)
-          return this.#statements.watch(execute(), name === 'get')
+          return this.#watch(execute(), name === 'get')
         }
         query.getSQL = () => {
           this.#unusedQueries.delete(query)

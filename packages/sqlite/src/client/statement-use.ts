@@ -19,13 +19,14 @@ export class StatementUse implements ProxyHandler<object> {
   #readKeys: Set<PropertyKey> | null = null
   #isEnumerated = false
 
-  constructor(promise: object) {
+  /** For a thenable that is not a promise, `inherited` is an object with its prototype. */
+  constructor(promise: object, inherited: object = inheritsFromPromise) {
     // Spread syntax and `Object.entries` bypass the prototype, but they call this getter.
     const get = (): void => {
       this.#isEnumerated = true
     }
     Object.defineProperty(promise, 'awaitThisPromise', { get, enumerable: true })
-    Object.setPrototypeOf(promise, new Proxy(inheritsFromPromise, this))
+    Object.setPrototypeOf(promise, new Proxy(inherited, this))
   }
 
   /** Whether the program has treated the promise as if it were the result. */

@@ -29,6 +29,8 @@ interface Statement {
 }
 
 export class UnawaitedStatements {
+  /** After `afterCallback`: whether the callback has awaited none of its statements. */
+  hasAwaitedNothing = false
   readonly #clock: CallClock
   /** The statements that run, or that `check` must examine. The others would only hold memory. */
   readonly #statements = new Set<Statement>()
@@ -80,6 +82,7 @@ export class UnawaitedStatements {
     await this.check()
     // A callback that awaits some statements may begin a query whose result it needs only later.
     const awaitsNothing = this.#awaitedCount === (last === undefined ? 0 : 1)
+    this.hasAwaitedNothing = awaitsNothing
     // Only a later statement can have stored the converted promise.
     const isFollowed = last !== undefined && last.position < this.#startedCount - 1
     if (awaitsNothing && isFollowed && last.use.isConverted) throw unawaitedError(mistakenPromise)
@@ -180,7 +183,7 @@ export function unawaitedError(problem: string): SqlError {
   return refusal('the commit', `the transaction ${problem}, so nothing was changed; ${advice}`)
 }
 
-function warnOfUnawaited(): void {
+export function warnOfUnawaited(): void {
   const problem = 'a transaction has not awaited all of its statements'
   warnOnce('KONTIKI_UNAWAITED_STATEMENT', `${problem}: ${advice}`)
 }
