@@ -437,3 +437,21 @@ test('a loop of statements that waits for the commit is refused, and does not ha
   await expect(committed).rejects.toMatchObject({ code: 'REFUSED', outcome: 'notApplied' })
   expect((await db.table('SELECT balance FROM accounts')).rows.flat()).toEqual(unchanged)
 })
+
+test('Sequelize refuses the commit if a nested transaction has failed beside another', async () => {
+  untilTestEnds(vi.spyOn(console, 'warn')).mockImplementation(ignore)
+  const db = open()
+  const orm = await allSubjects.Sequelize(libraries, db, {})
+  const add = (tx: Subject, amount: number) => tx.transaction((own) => own.all(addSql(1, amount)))
+  const together = (...amounts: number[]) =>
+    orm.transaction((tx) => Promise.allSettled(amounts.map((amount) => add(tx, amount))))
+  await expect(together(1, -300)).rejects.toThrow('await each nested transaction')
+  await expect(together(-300, 1)).rejects.toThrow('await each nested transaction')
+  await together(1, 2)
+  await orm.transaction(async (tx) => {
+    await add(tx, 4)
+    // A callback can also nest through the outer transaction.
+    await tx.transaction(() => add(tx, 8).then(() => add(tx, -300))).catch(ignore)
+  })
+  expect(await balancesOf(db)).toEqual([107, 100])
+})

@@ -5,6 +5,7 @@ import { type AdapterSettings, adapterSettings } from './binding.ts'
 import { MigrationScope } from './migration-scope.ts'
 import { sqlite3 } from './native-drivers.ts'
 import { type SequelizeConnection, SequelizeConnections } from './sequelize-connection.ts'
+import { runNested } from './sequelize-nesting.ts'
 import { checkDatabase, Session } from './session.ts'
 
 interface SequelizeClass {
@@ -105,7 +106,9 @@ function drainAfterCallbacks(sequelize: Sequelize): void {
   }
   function value(this: Sequelize, ...all: unknown[]): unknown {
     // Look the method up at each call, because tools patch the prototype.
-    return Object.getPrototypeOf(sequelize).transaction.apply(this, all.map(withDrain))
+    const run = () => Object.getPrototypeOf(sequelize).transaction.apply(this, all.map(withDrain))
+    const connection = Object(all[0]).transaction?.connection
+    return connection && typeof all[1] === 'function' ? runNested(connection, run) : run()
   }
   Object.defineProperty(sequelize, 'transaction', { value, writable: true, configurable: true })
 }

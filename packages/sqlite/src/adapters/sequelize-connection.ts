@@ -65,6 +65,7 @@ export class SequelizeConnection {
   readonly #guard: Guard
   /** Sequelize ignores a failed query of column types, and would return unparsed values. */
   #columnTypesError: unknown = null
+  #commitError: Error | null = null
 
   constructor(connection: OrmConnection, nativeValues: boolean, guard: Guard) {
     this.#connection = connection
@@ -101,6 +102,10 @@ export class SequelizeConnection {
     return this.#connection.drain()
   }
 
+  refuseCommit(error: Error): void {
+    this.#commitError = error
+  }
+
   rollback(): Promise<void> {
     return this.#connection.rollback()
   }
@@ -123,6 +128,7 @@ export class SequelizeConnection {
     const readsColumnTypes = columnTypesQuery.test(sql)
     const earlierError = this.#columnTypesError
     if (earlierError !== null && !readsColumnTypes) throw earlierError
+    if (this.#commitError !== null && transactionControl(sql) === 'commit') throw this.#commitError
     this.#guard(sql)
     try {
       return await this.#connection.execute(...sqlite3.bind(sql, params, this.#nativeValues))
