@@ -47,6 +47,8 @@ export class Connection {
   readonly #callSettings: OperationSettings
   #state = autocommit
   #statementCount = 0
+  /** Clients read `PRAGMA busy_timeout` back. It has no effect. */
+  #busyTimeoutMs = 0
 
   /** The signal ends the running statement, and rolls the transaction back. */
   constructor(shared: SharedState, signal: AbortSignal) {
@@ -70,7 +72,7 @@ export class Connection {
     }
     const isBegin = kind === 'begin' || kind === 'beginReadOnly'
     if (state.kind === 'failed' && (state.hasBegun || !isBegin)) throw state.error
-    if (kind === 'tuning') return noResult
+    if (kind === 'tuning') return this.#tune(statement.sql)
     if (state.kind !== 'open') return await this.#runAlone(statement, bound, nextSql)
     try {
       return await this.#runInTransaction(state, statement, bound)
@@ -109,6 +111,13 @@ export class Connection {
   passOnForeignKeys(): void {
     // The session does not see every statement, so it cannot tell that a pragma was alone.
     if (this.#statementCount === 1) this.#shared.session.release(this.#session)
+  }
+
+  #tune(sql: string): Table {
+    const match = /\bbusy_timeout\b(?:\W+(\d{1,9}))?/i.exec(sql)
+    if (match === null) return noResult
+    this.#busyTimeoutMs = Number(match[1] ?? this.#busyTimeoutMs)
+    return { ...noResult, columns: ['timeout'], rows: [[this.#busyTimeoutMs]] }
   }
 
   async #fail(error: unknown, hasBegun: boolean): Promise<void> {
@@ -176,6 +185,10 @@ export class Connection {
         await transaction.exec(bound.sql)
         if (followSavepoint(open.savepoints, statement) === 0) await this.#commit(open)
         return noResult
+      case 'query':
+        // A transaction refuses what differs by server, such as EXPLAIN and `sqlite_version()`.
+        if (!open.isReadOnly || !statement.readsNoRows || statement.readsCounters) break
+        return await this.#shared.db.table(bound.sql, bound.params, this.#callSettings)
       case 'write':
         if (open.isReadOnly) {
           throw new StatementError('SQLITE_READONLY', 'a read-only transaction cannot write')

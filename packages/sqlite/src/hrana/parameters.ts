@@ -14,15 +14,22 @@ export interface Parameters {
   readonly names: ReadonlyMap<number, string>
 }
 
+/** SQLite lets a name continue as in Tcl: `$a::b`. */
+const qualifiers = /(::[\w$\x80-\uffff]*)*/y
+
 export function numberParameters(sql: string, tokens: readonly Token[]): Parameters {
   const names = new Map<number, string>()
   const numbers = new Map<string, number>()
   let count = 0
   let numbered = ''
   let from = 0
-  for (const { text, start, end } of tokens) {
-    if (!/^(\?|[:@$#].)/.test(text)) continue
-    const isNamed = text[0] !== '?'
+  for (const token of tokens) {
+    const { start } = token
+    if (start < from || !/^(\?|[:@$#].)/.test(token.text)) continue
+    const isNamed = token.text[0] !== '?'
+    qualifiers.lastIndex = token.end
+    const text = token.text + (isNamed ? qualifiers.exec(sql)?.[0] : '')
+    const end = start + text.length
     const number = (isNamed ? numbers.get(text) : Number(text.slice(1))) || count + 1
     if (number > parametersMax) {
       throw invalidArguments(`a statement has at most ${parametersMax} parameters`)
@@ -38,7 +45,9 @@ export function numberParameters(sql: string, tokens: readonly Token[]): Paramet
 }
 
 /** Returns the value of each parameter, in the order of their numbers. */
-export function argumentsFor({ count, names }: Parameters, { args, namedArgs }: Step): SqlValue[] {
+export function argumentsFor(statement: Parameters & { verb: string }, step: Step): SqlValue[] {
+  const { count, names, verb } = statement
+  const { args, namedArgs } = step
   if (args.length > 0 && namedArgs.size > 0) {
     const problem = 'Specifying both positional and named arguments is not supported'
     throw new StatementError('ARGS_BOTH_POSITIONAL_AND_NAMED', problem)
@@ -51,10 +60,10 @@ export function argumentsFor({ count, names }: Parameters, { args, namedArgs }: 
     // A client may leave out the prefix of a name.
     const key = name === null || namedArgs.has(name) ? name : name.slice(1)
     const value = key !== null && namedArgs.has(key) ? namedArgs.get(key) : args[at]
-    if (value === undefined) {
+    if (value === undefined && verb !== 'explain') {
       throw invalidArguments(`value for parameter ${name ?? at + 1} not found`)
     }
-    values.push(value)
+    values.push(value ?? null)
   }
   return values
 }

@@ -3,6 +3,7 @@ import { isIgnoredPragma, transactionControl } from '../adapters/session.ts'
 import { parseForeignKeys, readsForeignKeys } from '../client/foreign-keys.ts'
 import { refusal } from '../engine/errors.ts'
 import { isRead, memoized, statementsOf, type Token, tokensOf } from '../engine/sql-text.ts'
+import { tablesIn } from '../engine/table-names.ts'
 import { parseSavepoint } from '../engine/transaction-commands.ts'
 import { StatementError } from './errors.ts'
 import { numberParameters, type Parameters } from './parameters.ts'
@@ -26,6 +27,8 @@ export interface Statement extends Parameters {
   /** The main keyword, such as `insert`, also after WITH. */
   readonly verb: string
   readonly returnsRows: boolean
+  /** Whether it is a query that reads no rows of any table, such as EXPLAIN. */
+  readonly readsNoRows: boolean
   /** Whether it calls `last_insert_rowid()` or `changes()`, which need an earlier statement. */
   readonly readsCounters: boolean
 }
@@ -56,6 +59,7 @@ function analyse(text: string): Statement {
     kind,
     verb,
     returnsRows: kind === 'query' || (isRowChange(verb) && words.includes('returning')),
+    readsNoRows: verb === 'explain' || (verb === 'select' && tablesIn(tokens).length === 0),
     readsCounters: verb !== 'create' && verb !== 'explain' && tokens.some(isCounterCall),
   }
 }

@@ -267,3 +267,28 @@ test('a token is required if there is one, and web pages need one', async () => 
   for (const settings of [{ authToken: undefined }, { authToken: '' }, { authtoken: 'right' }])
     expect(() => libsqlHandler(db, settings as never)).toThrow(/authToken/)
 })
+
+test('a name can contain ::, and EXPLAIN needs no arguments', async () => {
+  const { stream } = await start()
+  const [named, explained] = await stream.send(
+    execute('SELECT $a::b, :b', { args: [integer(1), integer(2)] }),
+    execute('EXPLAIN QUERY PLAN SELECT ?, :a'),
+  )
+  expect(named).toMatchObject({ cols: [{ name: '$a::b' }, {}], rows: [[integer(1), integer(2)]] })
+  expect(explained.rows).toHaveLength(1)
+})
+
+test('a read-only transaction runs EXPLAIN and sqlite_version()', async () => {
+  const { stream } = await start('CREATE TABLE t (a)')
+  const queries = ['EXPLAIN SELECT * FROM t', 'SELECT sqlite_version()', 'SELECT * FROM t']
+  expect(await stream.codes('BEGIN READONLY', ...queries, 'COMMIT')).toEqual(Array(5).fill('ok'))
+})
+
+test('PRAGMA busy_timeout returns the last value of its stream', async () => {
+  const { stream } = await start()
+  const results = await stream.send(
+    execute('PRAGMA busy_timeout=7'),
+    execute('PRAGMA busy_timeout'),
+  )
+  expect(results.map(({ rows }) => rows)).toEqual(Array(2).fill([[integer(7)]]))
+})
