@@ -121,6 +121,7 @@ export const mutantsOfTransactions = [
 
 const lock = `${sqlite}/write-lock`
 const lockTests = ['packages/sqlite/test/transactions/write-lock.test.ts']
+const handOverTests = ['packages/sqlite/test/write-lock-hand-over.test.ts']
 const queueTests = ['packages/sqlite/test/write-lock-queue.test.ts']
 
 /** @type {import('./list.mjs').Mutant[]} */
@@ -204,6 +205,30 @@ export const mutantsOfWriteLock = [
     by: 'if (request.ticket !== "") return answer',
     bug: 'plain writes do not wait for a transaction, which then has a conflict',
     tests: lockTests,
+  },
+  {
+    name: 'early-grant-outlasts-its-term',
+    file: `${lock}/acquisition.ts`,
+    replace: 'copy.term() === grant.earlyTerm && ',
+    by: '',
+    bug: 'a transaction begins although the commit before it was lost, and will be sent again',
+    tests: handOverTests,
+  },
+  {
+    name: 'refused-commit-loses-write-lock',
+    file: `${lock}/server.ts`,
+    replace: '!isApplied && !this.#queue.isHolder(ticket)',
+    by: 'isApplied && this.#queue.isHolder(ticket)',
+    bug: 'the next transaction runs before a refused commit is sent again',
+    tests: handOverTests,
+  },
+  {
+    name: 'pass-outlasts-refusal',
+    file: `${lock}/parking.ts`,
+    replace: "return pass === '' || this.#passes.get(clientOf(pass)) === pass",
+    by: "return pass === '' || !this.#passes.has(pass)",
+    bug: 'a write overtakes an earlier one of its client that was refused',
+    tests: handOverTests,
   },
   {
     name: 'write-lock-passed-on-at-conflict',

@@ -16,6 +16,7 @@ export type { BatchStatement, Statements } from './client/statements.ts'
 export type {
   InteractiveTransaction,
   OpenTransaction,
+  TransactionCallbackSettings,
   TransactionSettings,
 } from './client/transaction.ts'
 export type { DatabaseDefinition } from './engine/definition.ts'

@@ -47,4 +47,11 @@ test('only a user that may read the database sees the name of a transaction', as
     'the merger',
     'an exclusive transaction',
   ])
+  // The leader's own hold flag needs no login, and the client proposes none.
+  await tx.commit()
+  const { db } = root.machines
+  await db.run('INSERT INTO t VALUES (2)')
+  const before = member.server.status().lastLogIndex
+  await db.transaction(() => {})
+  expect(member.server.status().lastLogIndex).toBe(before + 1)
 })

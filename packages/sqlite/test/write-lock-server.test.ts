@@ -22,7 +22,13 @@ test('no series of requests breaks an invariant, or blocks the lock for good', a
   const property = fc.asyncProperty(fc.array(step, { size: 'medium' }), async (steps) => {
     const runtime = new SimulatedClock()
     let hasFlag = true
-    const host = { runtime, isLeader: () => true, isHeld: () => hasFlag, index: () => 1 }
+    const host = {
+      runtime,
+      isLeader: () => true,
+      isHeld: () => hasFlag,
+      index: () => 1,
+      log: () => null,
+    }
     const server = new WriteLockServer(host)
     const takes: Promise<unknown>[] = []
     for (const { kind, ticket, isWrite, claim, pauseMs } of steps) {
@@ -46,11 +52,24 @@ test('no series of requests breaks an invariant, or blocks the lock for good', a
 
 test('the answers have the bytes that clients of earlier releases expect', async () => {
   const runtime = new SimulatedClock()
-  const host = { runtime, isLeader: () => true, isHeld: () => true, index: () => 7 }
+  const host = {
+    runtime,
+    isLeader: () => true,
+    isHeld: () => true,
+    index: () => 7,
+    log: () => null,
+  }
   const server = new WriteLockServer(host)
   const take = (ticket: string, isWrite: boolean, claim?: string) =>
     server.take({ kind: 'take', ticket, isWrite, claim })
-  expect(await take('1@a/1', false, 'an import')).toEqual([7, runtime.wallClock(), true, false])
+  expect(await take('1@a/1', false, 'an import')).toEqual([
+    7,
+    runtime.wallClock(),
+    true,
+    false,
+    null,
+    null,
+  ])
   expect(await take('2/1', true)).toBe('wait')
   const state = { holder: 'a', purpose: 'an import', heldMs: 0, waiting: 2, longestWaitMs: 0 }
   const packed = await take('3/1>0', true, '')

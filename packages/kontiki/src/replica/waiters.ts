@@ -9,6 +9,9 @@ import { NumberRing } from '../base/number-ring.ts'
 import type { LogIndex, ProposalId, Term } from '../raft/index.ts'
 import type { Caller } from './responses.ts'
 
+/** Called when a proposal has become an entry of the leader's log. */
+export type Appended = (index: LogIndex, term: Term) => void
+
 /** A proposal, and the callers that wait for its result. */
 export class Waiter {
   readonly proposalId: ProposalId
@@ -21,6 +24,7 @@ export class Waiter {
   /** Index of the entry; 0 until the core answers. */
   index: LogIndex = 0
   term: Term = 0
+  appended: Appended | undefined
 
   constructor(
     proposalId: ProposalId,
@@ -83,6 +87,7 @@ export class Waiters {
     waiter.index = index
     waiter.term = term
     this.#accepted.push(waiter)
+    waiter.appended?.(index, term)
     return true
   }
 

@@ -3,6 +3,7 @@
 export { Applier, ApplyError } from './applier.ts'
 export { ClusterClock } from './cluster-clock.ts'
 export * from './codecs.ts'
+export * from './command-gate.ts'
 export type { LineSink } from './command-log.ts'
 export { CommandLog, entryLine } from './command-log.ts'
 export * from './disk-port.ts'

@@ -4,6 +4,7 @@
  */
 import { assert } from '../base/assert.ts'
 import { finish, type Steps } from '../base/steps.ts'
+import type { GatedCommand } from './command-gate.ts'
 import type { Done, Ended } from './disk-port.ts'
 import type { DiskRunner } from './disk-runner.ts'
 import type { ActiveFeatures } from './features.ts'
@@ -137,6 +138,16 @@ export abstract class Runner {
   /** Returns the on-disk state machine that would execute a command now; null if none would. */
   diskCallOf(_command: Uint8Array): DiskCall | null {
     return null
+  }
+
+  /** Returns the gate that a client's command must pass before the log; null if there is none. */
+  gateOf(_command: Uint8Array): GatedCommand | null {
+    return null
+  }
+
+  /** Returns the bytes that send a command of the server itself to an on-disk state machine. */
+  ownCommand(_name: string, command: Uint8Array): Uint8Array {
+    return command
   }
 }
 

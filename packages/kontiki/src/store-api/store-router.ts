@@ -17,6 +17,7 @@ import {
   type Features,
   featuresOfMachine,
   firstChunkOf,
+  type GatedCommand,
   type MachineStats,
   type PendingQuery,
   primeChunks,
@@ -29,10 +30,12 @@ import {
 } from '../state-machine/index.ts'
 import {
   accessFeature,
+  clusterMember,
   encodeStoreResult,
   hasPrincipal,
   type KeyRange,
   type Principal,
+  PrincipalPrefix,
   splitPrincipal,
 } from '../store/index.ts'
 import { hooksForMachines } from './machine-activations.ts'
@@ -179,6 +182,16 @@ export class StoreRouter extends Runner {
     return routed.machine.diskCallOf(routed.request)
   }
 
+  override gateOf(bytes: Uint8Array): GatedCommand | null {
+    const routed = this.#route(bytes, 'command')
+    return routed === null || routed.isDenied ? null : routed.machine.gateOf(routed.request)
+  }
+
+  override ownCommand(name: string, command: Uint8Array): Uint8Array {
+    const routed = concatBytes([machinePrefix(name), command])
+    return this.features.has(accessFeature) ? memberPrefix.before(routed) : routed
+  }
+
   /** Lets the command's state machine add its time and seed, even before it is activated. */
   stamped(bytes: Uint8Array): Uint8Array {
     const [name, request] = splitMachineName(splitPrincipal(bytes)[1])
@@ -247,6 +260,7 @@ export class StoreRouter extends Runner {
 }
 
 const machineMarkBytes = Uint8Array.of(machineMark)
+const memberPrefix = new PrincipalPrefix(clusterMember)
 
 /** Adds the prefix of an additional state machine to its feature names. */
 function qualifiedNames(machine: string, names: readonly string[] = []): string[] {

@@ -15,8 +15,11 @@ export function lockLinkOf(route: Route, copyLag: CopyLag): LockLink {
     ask: (request, limits) => ask(route, request, limits),
     holdWrites: (limits) => holdWrites(route, limits),
     release: (ticket, claim) => releaseWriteLock(route, ticket, claim),
+    endOwnTrial: (ticket) => {
+      route.copy?.requests?.answer({ kind: 'end', ticket }).catch(() => {})
+    },
     ownCopy: () => route.copy?.requests ?? null,
-    catchesUp: (index) => copyLag.catchesUp(index),
+    catchesUp: (index, usualMs) => copyLag.catchesUp(index, usualMs),
     measureWait: (operation) => route.reporter?.lockWait(operation),
   }
 }

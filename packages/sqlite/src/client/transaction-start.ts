@@ -1,13 +1,38 @@
-/** Takes the write lock for a transaction, also while the cluster is activating transactions. */
+/** Begins a transaction with or without the write lock, also while the cluster activates them. */
+import { checkSwitch } from 'kontiki/internal/base/options.js'
 import type { Deadline } from 'kontiki/internal/library'
 import { SqlError } from '../engine/errors.ts'
 import type { WriteLockClient } from '../write-lock/client.ts'
 import type { TransactionLock, WriteLockSettings } from '../write-lock/transaction-lock.ts'
 import { isUnknownToServer } from './route.ts'
+import type { TransactionCallbackSettings, TransactionSettings } from './transaction.ts'
 
 /** Attempts of `begin` while transactions are not activated. A long wait could block a deploy. */
 const activationAttempts = 12
 const activationPauseMs = 250
+
+/** Returns the setting `optimistic`, and the settings that `begin` knows. */
+export function splitOptimistic(
+  given: TransactionCallbackSettings | undefined,
+): readonly [boolean, TransactionSettings | undefined] {
+  if (given?.optimistic === undefined) return [false, given]
+  const { optimistic, ...others } = given
+  checkSwitch('optimistic', optimistic)
+  return [optimistic, others]
+}
+
+export async function beginWithoutLockIfUseful(
+  lockClient: WriteLockClient,
+  deadline: Deadline,
+  settings: WriteLockSettings,
+): Promise<TransactionLock> {
+  const begun = await lockClient.beginOptimistic(deadline, settings).catch((error) => {
+    // A leader of an earlier release could not make the commit wait for the holder of the lock.
+    if (isUnknownToServer(error)) return null
+    throw error
+  })
+  return begun ?? (await takeLockWhenActive(lockClient, deadline, settings))
+}
 
 export async function takeLockWhenActive(
   lockClient: WriteLockClient,

@@ -26,6 +26,7 @@ export class TrialRouter {
   /** The index that the copy must have applied before it runs a statement. */
   #index: number
   #usesLeader = false
+  #hasUsedLeader = false
   /** Whether the leader has refused a request that only the copy can answer. */
   #needsCopy = false
   /** The number of requests to the leader, and their total time. */
@@ -37,6 +38,15 @@ export class TrialRouter {
     this.#route = route
     this.#lag = lag
     this.#index = index
+  }
+
+  get hasUsedLeader(): boolean {
+    return this.#hasUsedLeader
+  }
+
+  /** Makes the next statements see the commands through `index`. */
+  require(index: number): void {
+    this.#index = Math.max(this.#index, index)
   }
 
   /** Makes the next statements see all writes that have been completed. */
@@ -53,6 +63,7 @@ export class TrialRouter {
     const own = await this.#usableCopy(request, limits)
     this.#usesLeader = own === null
     if (own !== null) return this.#runInCopy(own, request)
+    this.#hasUsedLeader = true
     const sentAt = route.runtime.now()
     const answer = await askForStep(route, request, limits).catch((error: KontikiError) => {
       if (!needsLegacyFormat(error) || !route.copy?.requests) throw error

@@ -131,7 +131,7 @@ export function decodeCommand(bytes: Uint8Array): Command {
 /** The bytes of a `commit` up to its seed, without the seed's length and the three nulls. */
 const commitPrefix = encode(['commit', ['', null, null], null]).subarray(0, -4)
 
-/** Returns the seed of a valid `commit`, which is its ticket; null for any other command. */
+/** Returns the seed of a `commit`, which is its ticket; null for any other command. */
 export function ticketOfCommit(bytes: Uint8Array): string | null {
   if (!commitPrefix.every((byte, i) => bytes[i] === byte)) return null
   return new ByteReader(bytes.subarray(commitPrefix.length)).text()

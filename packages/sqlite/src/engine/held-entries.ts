@@ -1,11 +1,12 @@
 /**
  * Answers entries that change nothing while a trial has SQLite's lock: a write that the hold flag
- * rejects, a refused early write, and a repeated `hold`. Storing their results at once would end
- * the trial. After a crash, they are applied again and have the same results.
+ * rejects, a refused early or parkable command, and a repeated `hold`. Storing their results at
+ * once would end the trial. After a crash, they are applied again and have the same results.
  */
 import { decodeCommand } from './commands.ts'
 import type { Connection } from './connection.ts'
 import { decodeEarlyWrite } from './early-write.ts'
+import { decodeParkable } from './parkable.ts'
 import { decodeWrapped, isHeld } from './transaction-commands.ts'
 import { encode, encodeError, malformed } from './values.ts'
 
@@ -30,7 +31,8 @@ export function resultsOfNoOps(
 }
 
 function resultIfNoOp(entry: Entry): Uint8Array | null {
-  if (decodeEarlyWrite(entry.command) !== null) return encodeError(malformed())
+  const isRefused = decodeEarlyWrite(entry.command) ?? decodeParkable(entry.command)
+  if (isRefused) return encodeError(malformed())
   try {
     const command = decodeCommand(entry.command)
     if (command[0] !== 'write') return command[0] === 'hold' ? encode([entry.index]) : null

@@ -12,7 +12,13 @@ export type EarlyHold =
   | { readonly kind: 'unconfirmed' }
   | { readonly kind: 'failed' }
 
-/** Sets the hold flag while the write lock is being requested, which saves two round trips. */
+/** A healthy copy saves and applies the entry of an early grant within this time. */
+const earlyGrantMs = 10
+
+/**
+ * Sets the hold flag while the write lock is being requested, which saves two round trips with a
+ * leader of release 0.7.0 or earlier. Later leaders set the flag themselves.
+ */
 export async function setHoldFlagEarly(
   link: LockLink,
   copy: CopyView,
@@ -20,7 +26,7 @@ export async function setHoldFlagEarly(
 ): Promise<EarlyHold> {
   const { runtime } = link
   try {
-    const { term } = copy.status()
+    const term = copy.term()
     // Trust the flag for only half a lease, since the lock is not renewed during this wait.
     const lateAt = runtime.now() + leaseMs / 2
     // Yield first, so that the flag does not overtake a write that the program has just started.
@@ -28,12 +34,21 @@ export async function setHoldFlagEarly(
     const index = await link.holdWrites(deadline.settings)
     if (!(await link.catchesUp(index))) return { kind: 'unconfirmed' }
     const isValidFor = (grant: Grant): boolean =>
-      grant.index < index && copy.status().term === term && runtime.now() < lateAt
+      grant.index < index && copy.term() === term && runtime.now() < lateAt
     return { kind: 'set', isValidFor }
   } catch {
     // Ignore the failure: the client retries once it has the write lock, and reports errors then.
     return { kind: 'failed' }
   }
+}
+
+/** Whether the member's copy shows that the entries before an early grant were committed. */
+async function becomesValid(link: LockLink, grant: Grant, deadline: Deadline): Promise<boolean> {
+  const caughtUp = Promise.resolve(link.catchesUp(grant.index, earlyGrantMs))
+  if (!(await deadline.within(caughtUp, 'the transaction could not begin'))) return false
+  const copy = link.ownCopy()
+  // In a later term, another entry may have that index, and the last holder may commit again.
+  return copy !== null && copy.term() === grant.earlyTerm && copy.isHeld()
 }
 
 /** Asks until the ticket has the write lock. */
@@ -52,7 +67,10 @@ export async function waitForLock(
     if (answer.kind === 'wait') onWait(answer)
     // A proposal makes the client find the leader, whereas any member answers a query.
     else if (answer.kind === 'notLeader') await link.holdWrites(deadline.settings)
-    else {
+    else if (answer.earlyTerm !== undefined) {
+      // Otherwise ask again. The leader then answers when it has applied the entry itself.
+      if (await becomesValid(link, answer, deadline)) return answer
+    } else {
       if (answer.hasHoldFlag || request.isWrite) return answer
       const earlyHold =
         unusedHold && (await deadline.within(unusedHold, 'the transaction could not begin'))

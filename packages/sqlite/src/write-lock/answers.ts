@@ -10,6 +10,13 @@ export interface Grant {
   readonly hasHoldFlag: boolean
   /** Undefined from a leader before release 0.6.0. */
   readonly areTransactionsWaiting: boolean | undefined
+  /** With a pass, the client may send its writes for parking. Earlier releases give none. */
+  readonly pass?: string | undefined
+  /**
+   * Set in an early grant, whose `index` is a hold flag that is not committed yet. The grant is
+   * valid once a member has applied that index while it is still in this term.
+   */
+  readonly earlyTerm?: number | undefined
 }
 
 export interface Wait {
@@ -25,8 +32,20 @@ export type TakeAnswer = Grant | Wait | { readonly kind: 'notLeader' }
 /** The answer to `keep`. `notHeld`: the ticket has the lock, but a write cleared the hold flag. */
 export type KeepAnswer = 'notLeader' | 'notHeld' | null
 
+/** The answer to `start`: the leader's index and time; null if the client should take the lock. */
+export type StartAnswer = readonly [index: number, dateMs: number] | null
+
+type PackedGrant = readonly [
+  index: number,
+  dateMs: number,
+  hasHoldFlag: boolean,
+  areTransactionsWaiting?: boolean,
+  pass?: string | null,
+  earlyTerm?: number | null,
+]
+
 export type PackedTakeAnswer =
-  | readonly [index: number, dateMs: number, hasHoldFlag: boolean, areTransactionsWaiting?: boolean]
+  | PackedGrant
   | { readonly behind: string; readonly state?: WriteLockState | null }
   | 'wait'
   | 'notLeader'
@@ -35,12 +54,7 @@ export type PackedTakeAnswer =
 export function packTakeAnswer(answer: TakeAnswer, hasClaim: boolean): PackedTakeAnswer {
   switch (answer.kind) {
     case 'granted':
-      return [
-        answer.index,
-        answer.dateMs,
-        answer.hasHoldFlag,
-        answer.areTransactionsWaiting === true,
-      ]
+      return packGrant(answer)
     case 'wait':
       return hasClaim ? { behind: answer.behind, state: answer.state } : 'wait'
     case 'notLeader':
@@ -48,11 +62,25 @@ export function packTakeAnswer(answer: TakeAnswer, hasClaim: boolean): PackedTak
   }
 }
 
+/** Clients of earlier releases read only the fields that they know. */
+function packGrant(grant: Grant): PackedGrant {
+  const { index, dateMs, hasHoldFlag, areTransactionsWaiting = false, pass, earlyTerm } = grant
+  return [index, dateMs, hasHoldFlag, areTransactionsWaiting, pass ?? null, earlyTerm ?? null]
+}
+
 export function unpackTakeAnswer(packed: PackedTakeAnswer): TakeAnswer {
   if (packed === 'notLeader') return { kind: 'notLeader' }
   if (packed === 'wait') return { kind: 'wait', behind: '', state: null }
   if ('behind' in packed)
     return { kind: 'wait', behind: packed.behind, state: packed.state ?? null }
-  const [index, dateMs, hasHoldFlag, areTransactionsWaiting] = packed
-  return { kind: 'granted', index, dateMs, hasHoldFlag, areTransactionsWaiting }
+  const [index, dateMs, hasHoldFlag, areTransactionsWaiting, pass, earlyTerm] = packed
+  return {
+    kind: 'granted',
+    index,
+    dateMs,
+    hasHoldFlag,
+    areTransactionsWaiting,
+    pass: pass ?? undefined,
+    earlyTerm: earlyTerm ?? undefined,
+  }
 }

@@ -1,19 +1,20 @@
 /**
- * The client's side of the write lock. A transaction waits for the lock at the leader, and sets the
- * replicated hold flag. While that flag is set, plain writes (those outside of transactions) wait
- * for the write lock too.
+ * The client's side of the write lock. A transaction waits for the lock at the leader. Plain writes
+ * (those outside of transactions) wait for it too, unless the leader parks them.
  */
 import { assert } from 'kontiki/internal/base/assert.js'
 import { type Deadline, waitAtMost } from 'kontiki/internal/library'
 import type { TakeRequest, Ticket } from '../engine/requests.ts'
 import { type EarlyHold, setHoldFlagEarly, waitForLock } from './acquisition.ts'
-import type { Wait } from './answers.ts'
+import type { Grant, Wait } from './answers.ts'
 import { type LockLink, nextTurn } from './link.ts'
+import { Optimism } from './optimism.ts'
 import { SharedLock } from './shared-lock.ts'
 import { holderText } from './status.ts'
-import { clientName, ticketOfWrites } from './tickets.ts'
-import { TransactionLock, type WriteLockSettings } from './transaction-lock.ts'
+import { clientName, ticketForEarlyGrant, ticketOfWrites } from './tickets.ts'
+import { type Start, TransactionLock, type WriteLockSettings } from './transaction-lock.ts'
 import { type WaitingWrite, WaitingWrites } from './waiting-writes.ts'
+import { type Way, WriteAttempts, type WriteKind } from './write-attempts.ts'
 
 /** A write with a shorter timeout is urgent: its patience may not last for a phase of each kind. */
 const patientTimeoutMsMin = 1000
@@ -22,8 +23,8 @@ const patientTimeoutMsMin = 1000
 const ownCommitWaitMsMax = 500
 
 export class WriteLockClient {
-  /** The last write sent without the lock. Later writes queue behind it, in case it is rejected. */
-  lastAttempt: Promise<unknown> | null = null
+  readonly attempts: WriteAttempts = new WriteAttempts()
+  readonly optimism: Optimism
   readonly #link: LockLink
   readonly #clientName: string
   #ticketCount = 0
@@ -45,6 +46,7 @@ export class WriteLockClient {
 
   constructor(link: LockLink) {
     this.#link = link
+    this.optimism = new Optimism(link)
     this.#clientName = clientName(link.runtime.newId(), link.instance)
   }
 
@@ -95,46 +97,89 @@ export class WriteLockClient {
   /** Resolves when a transaction has the write lock. */
   async take(deadline: Deadline, settings: WriteLockSettings): Promise<TransactionLock> {
     const link = this.#link
-    const ticket = this.newTicket()
-    const request = { kind: 'take', ticket, isWrite: false, claim: settings.claim } as const
-    let lastWait: Wait | null = null
-    const onWait = (wait: Wait): void => {
-      lastWait = wait
-    }
+    const request = this.#newRequestOfTransaction(settings)
     const own = link.ownCopy()
-    if (own && this.areWritesHeld === false) {
+    if (own && !this.attempts.hasPass && this.areWritesHeld === false) {
       this.#earlyHold ??= setHoldFlagEarly(link, own, deadline).finally(() => {
         this.#earlyHold = null
       })
     }
-    if (this.#pendingWrites.size > 0) {
-      this.#earlierWritesAsked = this.#letWritesAskFirst(this.#earlierWritesAsked)
-    }
     const { leftMs } = deadline
-    await deadline.within(this.#earlierWritesAsked, 'the transaction could not begin')
+    await this.#waitForEarlierWrites(deadline)
     // If those writes took most of the time, they explain a timeout better than its last step.
-    if (deadline.leftMs < leftMs / 2)
-      onWait({ kind: 'wait', behind: 'earlier writes', state: null })
+    const isLate = deadline.leftMs < leftMs / 2
+    const wait: Wait | null = isLate
+      ? { kind: 'wait', behind: 'earlier writes', state: null }
+      : null
     const endWait = link.measureWait('TRANSACTION')
-    const granted = waitForLock(link, request, deadline, onWait, this.#earlyHold)
-    const grant = await granted.catch((error) => {
+    const grant = await this.#acquire(request, deadline, wait, this.#earlyHold).catch((error) => {
       endWait?.()
-      link.release(ticket)
-      if (lastWait === null || error.code !== 'TIMEOUT') throw error
-      const behind = lastWait.behind || 'other transactions'
-      const problem = `the transaction got no write lock in time, and has waited for ${behind}`
-      throw deadline.error(problem + holderText(lastWait.state))
+      link.release(request.ticket)
+      throw error
     })
     endWait?.()
-    const lock = new TransactionLock(link, ticket, grant, settings, async (time) => {
-      await waitForLock(link, request, time, onWait)
-      this.#lock = lock
-    })
+    const lock = this.#newLock(request, grant, settings)
     // The grant can overtake the answer to this client's own commit. Programs rely on the order.
     const commitSeen = this.#lock?.commitSeen
     this.#lock = lock
     if (commitSeen) await waitAtMost(link.runtime, ownCommitWaitMsMax, commitSeen)
     return lock
+  }
+
+  /** Begins a transaction without the write lock. Resolves with null if it should take the lock. */
+  async beginOptimistic(
+    deadline: Deadline,
+    settings: WriteLockSettings,
+  ): Promise<TransactionLock | null> {
+    if (settings.claim !== '' || !this.optimism.shouldTry()) return null
+    const request = this.#newRequestOfTransaction(settings)
+    await this.#waitForEarlierWrites(deadline)
+    // Only the leader's queue can put a transaction behind the writes that wait for the lock.
+    const start = this.hasWaitingWrites ? null : await this.optimism.start(deadline)
+    return start && this.#newLock(request, start, settings)
+  }
+
+  #newRequestOfTransaction({ claim }: WriteLockSettings): TakeRequest {
+    const ticket = this.#link.ownCopy() ? ticketForEarlyGrant(this.newTicket()) : this.newTicket()
+    return { kind: 'take', ticket, isWrite: false, claim }
+  }
+
+  #newLock(request: TakeRequest, start: Start, settings: WriteLockSettings): TransactionLock {
+    const lock = new TransactionLock(this.#link, request.ticket, start, settings, async (time) => {
+      const grant = await this.#acquire(request, time)
+      this.#lock = lock
+      return grant
+    })
+    return lock
+  }
+
+  /** Waits for a transaction's grant. A timeout names what it has waited for, at first `wait`. */
+  async #acquire(
+    request: TakeRequest,
+    deadline: Deadline,
+    wait: Wait | null = null,
+    earlyHold: Promise<EarlyHold> | null = null,
+  ): Promise<Grant> {
+    let lastWait = wait
+    const onWait = (next: Wait): void => {
+      lastWait = next
+    }
+    const granted = waitForLock(this.#link, request, deadline, onWait, earlyHold)
+    const grant = await granted.catch((error) => {
+      if (lastWait === null || error.code !== 'TIMEOUT') throw error
+      const behind = lastWait.behind || 'other transactions'
+      const problem = `the transaction got no write lock in time, and has waited for ${behind}`
+      throw deadline.error(problem + holderText(lastWait.state))
+    })
+    if (!this.hasWaitingWrites) this.attempts.usePassOf(grant)
+    return grant
+  }
+
+  #waitForEarlierWrites(deadline: Deadline): Promise<void> {
+    if (this.#pendingWrites.size > 0) {
+      this.#earlierWritesAsked = this.#letWritesAskFirst(this.#earlierWritesAsked)
+    }
+    return deadline.within(this.#earlierWritesAsked, 'the transaction could not begin')
   }
 
   /**
@@ -144,11 +189,11 @@ export class WriteLockClient {
   async #letWritesAskFirst(earlier: Promise<void>): Promise<void> {
     const { runtime } = this.#link
     await nextTurn(runtime)
-    await this.lastAttempt?.catch(() => {})
+    await this.attempts.last?.catch(() => {})
     await nextTurn(runtime)
     if (this.hasWaitingWrites) {
       // A rejected write asks only when the attempts behind it have been answered too.
-      await this.lastAttempt?.catch(() => {})
+      await this.attempts.last?.catch(() => {})
       await nextTurn(runtime)
     }
     await earlier
@@ -177,8 +222,12 @@ export class WriteLockClient {
     return this.#sharedLock?.isKept === true
   }
 
-  hasLockFor({ number }: WaitingWrite): boolean {
-    return this.#sharedLock?.isKeptFor(number) === true
+  /** Decides how to send a write. `isHeld` is the state of the hold flag in its estimate. */
+  wayOf({ number, deadline }: WaitingWrite, isInPieces: boolean, isHeld: boolean): Way {
+    if (this.hasWaitingWrites || this.#sharedLock?.isKeptFor(number)) return 'locked'
+    const isPatient = deadline.timeoutMs >= patientTimeoutMsMin && deadline.signal === undefined
+    const kind: WriteKind = isInPieces ? 'inPieces' : isPatient ? 'patient' : 'impatient'
+    return this.attempts.wayOf(kind, this.areWritesHeld ?? isHeld)
   }
 
   /** Waits for the write lock before a trial. If the trial is brief, the write keeps the lock. */
@@ -215,7 +264,7 @@ export class WriteLockClient {
     const link = this.#link
     const request = this.#newRequestOfWrites()
     const deadline = link.startDeadline({ timeoutMs: patientTimeoutMsMin })
-    await this.lastAttempt?.catch(() => {})
+    await this.attempts.last?.catch(() => {})
     // Ignore a failure: the writes still wait with their own ticket.
     await waitForLock(link, request, deadline, () => {}).catch(() => {})
     link.release(request.ticket)
@@ -234,12 +283,13 @@ export class WriteLockClient {
     const lock = new SharedLock(link, request.ticket)
     return new WaitingWrites(link, lock, {
       ask: async (deadline, onWait) => {
-        await this.lastAttempt?.catch(() => {})
+        await this.attempts.last?.catch(() => {})
         return waitForLock(link, request, deadline, onWait)
       },
       onGrant: (grant) => {
         this.#sharedLock?.stopKeeping()
         this.#sharedLock = lock
+        this.attempts.usePassOf(grant)
         lock.keepFor(this.#pendingWrites.keys(), grant)
       },
     })

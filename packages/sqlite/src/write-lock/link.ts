@@ -17,10 +17,12 @@ export interface LockLink {
   holdWrites(limits: OperationSettings): Promise<number>
   /** Releases the lock or stops waiting for it, and ends the ticket's trial. */
   release(ticket: Ticket, claim?: string): void
+  /** Ends the ticket's trial in the member's copy. */
+  endOwnTrial(ticket: Ticket): void
   /** Returns the member's copy; null unless this thread has the file open. */
   ownCopy(): CopyView | null
-  /** Whether that copy has applied `index`, or does so within one round trip to the leader. */
-  catchesUp(index: number): boolean | Promise<boolean>
+  /** Whether that copy applies `index` within `usualMs` and one round trip to the leader. */
+  catchesUp(index: number, usualMs?: number): boolean | Promise<boolean>
   /** With telemetry, measures a wait for the lock until the returned function is called. */
   measureWait(operation: 'TRANSACTION' | 'WRITE'): (() => void) | undefined
 }
@@ -28,7 +30,7 @@ export interface LockLink {
 export interface CopyView {
   /** Whether the copy has the hold flag. Throws while its file is being repaired. */
   isHeld(): boolean
-  status(): { readonly term: number }
+  term(): number
 }
 
 /** Resolves in the next turn of the event loop, when the calls of this turn have been sent. */

@@ -41,6 +41,8 @@ type State =
   | { readonly kind: 'writes'; readonly beganAt: number; readonly first: readonly Ticket[] }
 
 interface Holder extends DecodedTicket {
+  /** Undefined for a ticket that has received the lock from an earlier leader. */
+  readonly isExclusive?: boolean
   readonly grantedAt: number
   expiresAt: number
 }
@@ -55,6 +57,8 @@ interface Waiter extends DecodedTicket {
 }
 
 export class WriteLockQueue {
+  /** How long the last phase of writes has taken. */
+  lastWritesMs = 0
   #state: State = { kind: 'free' }
   readonly #holders = new Map<Ticket, Holder>()
   /** The waiting tickets, in arrival order. */
@@ -63,6 +67,8 @@ export class WriteLockQueue {
   readonly #holdTimes = new HoldTimes()
   #writePhaseCount = 0
   #transactionPhaseEndsAt = -Infinity
+  /** The end of the part of that phase that is as long as the writes before it have taken. */
+  #equalPhaseEndsAt = -Infinity
   /** A clock that skips this server's pauses, during which no client could renew a lease. */
   #nowMs = 0
   #lastCallAt: number | null = null
@@ -74,6 +80,29 @@ export class WriteLockQueue {
 
   get holders(): Ticket[] {
     return [...this.#holders.keys()]
+  }
+
+  /** The transaction that has the write lock; otherwise null. */
+  get transaction(): DecodedTicket | null {
+    return this.#state.kind === 'transaction' ? (this.#holders.values().next().value ?? null) : null
+  }
+
+  /**
+   * Whether parked writes may enter the log at this change of the holders. They wait while earlier
+   * writes have had more time than the transactions, but never for an exclusive transaction.
+   */
+  get areParkedWritesDue(): boolean {
+    if (this.#state.kind !== 'transaction') return !this.areTransactionsWaiting
+    const [holder] = this.#holders.values()
+    return holder?.isExclusive !== false || this.#nowMs >= this.#equalPhaseEndsAt
+  }
+
+  get isReserved(): boolean {
+    return this.#state.kind === 'reserved'
+  }
+
+  get areWritesWaiting(): boolean {
+    return this.#waitingWrites.size > 0
   }
 
   get areTransactionsWaiting(): boolean {
@@ -154,6 +183,12 @@ export class WriteLockQueue {
     }
     this.#holders.delete(ticket)
     this.#grantIfPossible()
+  }
+
+  /** Records that a transaction has waited for writes that needed no ticket. */
+  recordParkedWrites(writesMs: number, atMs: number): void {
+    this.#advanceClock(atMs)
+    this.#beginEqualPhase(writesMs)
   }
 
   /** Keeps the write lock free for a client that may have received it from an earlier leader. */
@@ -251,8 +286,14 @@ export class WriteLockQueue {
     const factor = writerCount > 1 ? transactionPhaseFactor : loneWriterFactor
     const writesMs = this.#nowMs - writesBeganAt
     const shareMs = Math.min(factor * writesMs, transactionPhaseMsMax)
-    const equalMs = Math.min(writesMs, equalPhaseMsMax)
-    this.#transactionPhaseEndsAt = this.#nowMs + Math.max(shareMs, equalMs)
+    this.#transactionPhaseEndsAt = this.#nowMs + shareMs
+    this.#beginEqualPhase(writesMs)
+  }
+
+  #beginEqualPhase(writesMs: number): void {
+    this.lastWritesMs = writesMs
+    this.#equalPhaseEndsAt = this.#nowMs + Math.min(writesMs, equalPhaseMsMax)
+    this.#transactionPhaseEndsAt = Math.max(this.#transactionPhaseEndsAt, this.#equalPhaseEndsAt)
   }
 
   #beginWritePhase(): void {

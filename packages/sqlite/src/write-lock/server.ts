@@ -1,6 +1,12 @@
-/** The leader's side of the write lock: answers the clients' requests from its queue. */
+/**
+ * The leader's side of the write lock: answers the clients' requests from its queue, and orders the
+ * commands that enter the log. A holder's commit is followed at once by the writes that were parked
+ * for it, and by the hold flag of the next holder.
+ */
 import { assert } from 'kontiki/internal/base/assert.js'
+import type { OwnLog, Submit } from 'kontiki/internal/state-machine'
 import { ticketOfCommit } from '../engine/commands.ts'
+import { decodeParkable } from '../engine/parkable.ts'
 import type { TakeRequest, Ticket } from '../engine/requests.ts'
 import type { Runtime } from '../engine/runtime.ts'
 import { errorCodeOf } from '../engine/values.ts'
@@ -8,31 +14,44 @@ import {
   type KeepAnswer,
   type PackedTakeAnswer,
   packTakeAnswer,
+  type StartAnswer,
   type TakeAnswer,
 } from './answers.ts'
+import { type Arrival, Parking } from './parking.ts'
 import { WriteLockQueue } from './queue.ts'
 import { statsOf } from './status.ts'
-import { askEveryMs } from './timing.ts'
+import { acceptsEarlyGrant } from './tickets.ts'
+import { askEveryMs, parkMsMax } from './timing.ts'
+import { Turn } from './turn.ts'
 
 /** What the lock needs from a server's copy of the database. */
 interface LockHost {
   readonly runtime: Runtime
   /** Followers answer queries too, but may not grant the write lock. */
   isLeader(): boolean
-  /** Whether the copy has the hold flag. */
+  /** Whether the copy has the hold flag. Throws if its file cannot be read. */
   isHeld(): boolean
   /** Returns the log index of the last command that the copy has applied. */
   index(): number
+  /** Returns the server's log; null for a copy without a server. */
+  log(): OwnLog | null
 }
 
 export class WriteLockServer {
   readonly #host: LockHost
   readonly #queue = new WriteLockQueue()
+  readonly #parking: Parking
   /** For each waiting `take` request, by ticket: the function that wakes it. */
   readonly #waitingRequests = new Map<Ticket, () => void>()
+  /** Null unless a transaction has the write lock. */
+  #turn: Turn | null = null
+  #wasLastTurnLong = false
+  /** The tickets that have passed the lock on, and whose commits have no answer yet. */
+  readonly #committing = new Set<Ticket>()
 
   constructor(host: LockHost) {
     this.#host = host
+    this.#parking = new Parking(host.runtime)
   }
 
   get isExclusive(): boolean {
@@ -51,30 +70,50 @@ export class WriteLockServer {
     // Every transaction sets the hold flag. If it is clear, no earlier leader's lock is still held.
     if (!this.#host.isHeld()) queue.endReservation(this.#now())
     const isNew = !queue.isWaiting(ticket)
-    const isGranted = queue.take({ ticket, isWrite, claim }, this.#now())
-    this.#wakeHolders()
+    const isHolder = queue.take({ ticket, isWrite, claim }, this.#now())
+    this.#followQueue()
     // Answer a write's first request at once, so one with a short timeout can decide to go ahead.
-    const mayWait = !isNew || (!isWrite && queue.claim === '')
-    if (!isGranted && mayWait) await this.#waitForGrant(ticket)
+    const mayWait = isHolder || !isNew || (!isWrite && queue.claim === '')
+    if (!this.#mayBegin(ticket) && mayWait) await this.#waitForGrant(ticket)
     return packTakeAnswer(this.#answerTake(ticket, claim ?? ''), hasClaim)
+  }
+
+  /** Lets an optimistic transaction begin, unless its commit would have to wait for the lock. */
+  start(): StartAnswer {
+    const host = this.#host
+    const mayPark = host.isLeader() && host.log() !== null && !this.#queue.isReserved
+    return mayPark && !this.#turn?.isLong ? [host.index(), host.runtime.wallClock()] : null
   }
 
   keep(ticket: Ticket, claim: string | undefined): KeepAnswer {
     if (!this.#host.isLeader()) return 'notLeader'
     if (claim !== undefined) this.#queue.reclaim(ticket, claim, this.#now())
     this.#queue.keep(ticket, this.#now())
+    this.#followQueue(ticket)
     return this.#queue.isHolder(ticket) && !this.#host.isHeld() ? 'notHeld' : null
   }
 
   leave(ticket: Ticket, claim: string | undefined): void {
     if (claim !== undefined) this.#queue.endReservation(this.#now())
     this.#queue.leave(ticket, this.#now())
-    this.#wakeHolders()
+    this.#followQueue()
+  }
+
+  /** Decides when a client's command enters the log. */
+  admit(command: Uint8Array, submit: Submit): void {
+    const parkable = decodeParkable(command)
+    const turn = this.#turn
+    if (parkable !== null) this.#admitParkable({ ...parkable, whole: command, submit })
+    else if (turn !== null && this.#endsTurn(command, turn)) this.#commit(turn, command, submit)
+    else {
+      if (turn !== null) turn.isDisturbed = true
+      submit(command)
+    }
   }
 
   /**
-   * Passes the write lock on when this copy has applied its holder's commit, without waiting for
-   * the `leave`. The next grant names this copy's index, so the next holder sees that commit.
+   * Passes the write lock on when this copy has applied the commit of a disturbed turn, without
+   * waiting for the `leave`. The next grant names this copy's index, so its holder sees the commit.
    */
   releaseAtCommit(command: Uint8Array, result: Uint8Array): void {
     // Writes restore the hold flag only for a waiting transaction, so let the holder ask first.
@@ -87,32 +126,136 @@ export class WriteLockServer {
 
   /** Must be called when the role of this server changes, unless it is the only voter. */
   onRoleChange(): void {
-    this.#queue.reserve(this.#now())
-    this.endWaits()
+    this.#reserve()
   }
 
-  /** Answers all waiting requests now. Their clients ask again. */
+  /** Answers all waiting requests and parked commands now. Their clients ask again. */
   endWaits(): void {
+    this.#committing.clear()
+    this.#parking.clear()
     for (const wake of this.#waitingRequests.values()) wake()
+  }
+
+  /** Keeps the write lock for a holder that the queue does not know. */
+  #reserve(): void {
+    this.#queue.reserve(this.#now())
+    this.endWaits()
+    this.#followQueue()
+  }
+
+  #admitParkable(arrival: Arrival): void {
+    const parking = this.#parking
+    const turn = this.#turn
+    if (this.#queue.isReserved || !parking.isValid(arrival.pass)) parking.refuse(arrival)
+    else if (turn === null && this.#queue.areParkedWritesDue) parking.letThrough(arrival)
+    else if (turn === null || !turn.isLong) parking.park(arrival)
+    else {
+      parking.refuseParked()
+      // Once writes have gone ahead of an idle transaction, later ones do not wait for it either.
+      const isOvertaken = turn.isDisturbed && !turn.awaitsFlag && !this.#showsFlag()
+      if (isOvertaken && parking.isValid(arrival.pass)) parking.letThrough(arrival)
+      else parking.refuse(arrival)
+    }
+  }
+
+  /** Whether a command is the holder's commit, and the holder will need no second attempt. */
+  #endsTurn(command: Uint8Array, { holder, isDisturbed }: Turn): boolean {
+    const { areWritesWaiting, areTransactionsWaiting } = this.#queue
+    // As in `releaseAtCommit`, the holder may ask again before a phase of writes begins.
+    if (isDisturbed || (areWritesWaiting && !areTransactionsWaiting)) return false
+    return ticketOfCommit(command) === holder.ticket
+  }
+
+  /** Submits the holder's commit, and passes the write lock on. */
+  #commit({ holder: { ticket } }: Turn, command: Uint8Array, submit: Submit): void {
+    this.#committing.add(ticket)
+    submit(command, (isApplied) => {
+      if (!this.#committing.delete(ticket)) return
+      // The client sends a refused commit again, and no other transaction may run before that.
+      if (!isApplied && !this.#queue.isHolder(ticket)) this.#reserve()
+      else this.#wakeHolders()
+    })
+    if (this.#committing.has(ticket)) this.leave(ticket, undefined)
+  }
+
+  /** Must follow each change of the queue. `renewed` is a ticket that has run before its grant. */
+  #followQueue(renewed?: Ticket): void {
+    const holder = this.#queue.transaction
+    const ended = this.#turn
+    if (holder !== (ended?.holder ?? null)) {
+      const turn = holder && new Turn(holder, this.#host.runtime)
+      this.#turn = turn
+      if (ended !== null) this.#wasLastTurnLong = ended.isLong
+      if (this.#queue.areParkedWritesDue) this.#parking.release()
+      if (turn !== null && turn.holder.ticket === renewed) turn.isDisturbed = true
+      else if (turn !== null) this.#appendFlagIfNeeded(turn)
+    } else if (holder === null && this.#queue.areParkedWritesDue) this.#parking.release()
+    this.#wakeHolders()
+  }
+
+  #appendFlagIfNeeded(turn: Turn): void {
+    const log = this.#host.log()
+    if (log === null || this.#hasCurrentFlag()) return
+    const beganAt = this.#now()
+    const followsWrites = this.#parking.hasUnansweredCommands
+    // After a failover, the `leave` of another kind of holder would end the next one's reservation.
+    const mayBeEarly = [turn.holder.ticket, ...this.#committing].every(acceptsEarlyGrant)
+    turn.appendFlag(log, mayBeEarly, () => {
+      if (followsWrites && !turn.awaitsFlag) {
+        this.#queue.recordParkedWrites(this.#now() - beganAt, this.#now())
+      }
+      this.#wakeHolders()
+    })
+  }
+
+  /** Whether the copy has the hold flag, and all commands that a new holder must see. */
+  #hasCurrentFlag(): boolean {
+    const isBehind = this.#committing.size > 0 || this.#parking.hasUnansweredCommands
+    return !isBehind && this.#showsFlag()
+  }
+
+  #showsFlag(): boolean {
+    try {
+      return this.#host.isHeld()
+    } catch {
+      // The next query or entry reports the failure.
+      return false
+    }
+  }
+
+  /** Whether a ticket has the write lock, and its client may learn that. */
+  #mayBegin(ticket: Ticket): boolean {
+    const turn = this.#turn
+    if (!this.#queue.isHolder(ticket)) return false
+    // The trials of plain writes must see the last commit, which may create their table.
+    if (turn === null) return this.#committing.size === 0
+    return !turn.awaitsFlag || turn.earlyGrant !== null
   }
 
   #answerTake(ticket: Ticket, claim: string): TakeAnswer {
     const host = this.#host
     const queue = this.#queue
-    if (!queue.isHolder(ticket)) {
+    if (!this.#mayBegin(ticket)) {
       return { kind: 'wait', behind: queue.claim, state: queue.state(this.#now()) }
     }
     queue.setClaim(ticket, claim)
+    const earlyGrant = this.#turn?.earlyGrant
+    if (this.#turn !== null) this.#turn.earlyGrant = null
+    // While turns or phases are long, a write would be parked in vain, and miss its phase.
+    const isSlow = this.#wasLastTurnLong || queue.lastWritesMs >= parkMsMax
+    const isParkingUseful = host.log() !== null && !isSlow
     return {
       kind: 'granted',
       index: host.index(),
       dateMs: host.runtime.wallClock(),
-      hasHoldFlag: host.isHeld(),
+      hasHoldFlag: this.#hasCurrentFlag(),
       areTransactionsWaiting: queue.areTransactionsWaiting,
+      pass: isParkingUseful ? this.#parking.passFor(ticket) : undefined,
+      ...earlyGrant,
     }
   }
 
-  /** Resolves when the ticket has the lock, or when its client should ask again. */
+  /** Resolves when the ticket may begin, or when its client should ask again. */
   #waitForGrant(ticket: Ticket): Promise<void> {
     this.#waitingRequests.get(ticket)?.()
     assert(!this.#waitingRequests.has(ticket), 'one request waits for each ticket')
@@ -128,7 +271,9 @@ export class WriteLockServer {
   }
 
   #wakeHolders(): void {
-    for (const holder of this.#queue.holders) this.#waitingRequests.get(holder)?.()
+    for (const holder of this.#queue.holders) {
+      if (this.#mayBegin(holder)) this.#waitingRequests.get(holder)?.()
+    }
   }
 
   #now(): number {

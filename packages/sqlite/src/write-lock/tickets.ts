@@ -2,8 +2,9 @@
  * The tickets of the write lock. `web/7` is the seventh ticket of the client `web`. The ticket of
  * plain writes also states their place among that client's transactions: the writes of `web/7>4`
  * were all called after the tickets up to `web/4` were made. The writes of `web/7>4!` are also
- * urgent. The client `3f9a@b` runs in the instance `b`. These facts are part of the ticket, because
- * servers of earlier releases reject a request with an unknown field.
+ * urgent. The transaction `web/7+` accepts an early grant. The client `3f9a@b` runs in the instance
+ * `b`. These facts are part of the ticket, because servers of earlier releases reject a request
+ * with an unknown field.
  */
 import type { Ticket } from '../engine/requests.ts'
 
@@ -31,9 +32,22 @@ export function ticketOfWrites(ticket: Ticket, ticketsBefore: number, isUrgent: 
   return `${ticket}>${ticketsBefore}${isUrgent ? '!' : ''}`
 }
 
+export function ticketForEarlyGrant(ticket: Ticket): Ticket {
+  return `${ticket}+`
+}
+
+/** Whether the client has a copy, in which it can see that an early grant has become valid. */
+export function acceptsEarlyGrant(ticket: Ticket): boolean {
+  return ticket.endsWith('+')
+}
+
+export function clientOf(ticket: Ticket): string {
+  return ticket.slice(0, ticket.lastIndexOf('/') + 1)
+}
+
 /** Accepts any string, because any client can send any ticket. */
 export function decodeTicket(ticket: Ticket): DecodedTicket {
-  const client = ticket.slice(0, ticket.lastIndexOf('/') + 1)
+  const client = clientOf(ticket)
   return {
     ticket,
     client,

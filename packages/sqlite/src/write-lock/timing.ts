@@ -9,5 +9,11 @@ export const askEveryMs = 400
 /** The client that has the write lock renews its lease at this interval. */
 export const renewEveryMs = 250
 
+/**
+ * The leader parks a command for at most this long. A longer wait belongs in the client, which can
+ * end it with a known outcome.
+ */
+export const parkMsMax = 100
+
 /** How long a new leader waits for the client that got the write lock from its predecessor. */
 export const reservationMs: number = 2 * askEveryMs

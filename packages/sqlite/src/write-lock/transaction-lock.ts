@@ -1,10 +1,11 @@
-/** The write lock that a transaction or a migration has received, and the renewal of its lease. */
+/** The write lock of one transaction or migration, and the renewal of its lease. */
 import { assert } from 'kontiki/internal/base/assert.js'
 import type { Deadline } from 'kontiki/internal/library'
 import type { Ticket } from '../engine/requests.ts'
 import { repeat } from '../engine/runtime.ts'
 import type { Grant, KeepAnswer } from './answers.ts'
 import { type LockLink, nextTurn } from './link.ts'
+import type { OptimisticStart } from './optimism.ts'
 import { leaseMs, renewEveryMs } from './timing.ts'
 
 export interface WriteLockSettings {
@@ -15,14 +16,16 @@ export interface WriteLockSettings {
 }
 
 /**
+ * - `optimistic`: the transaction has begun without the lock.
  * - `held`: the lease is being renewed. The leader may have ended it nevertheless.
  * - `lapsed`: the lock was released because the transaction was idle.
- * - `regaining`: the next statement waits for the lock again.
+ * - `regaining`: the next statement or the commit waits for the lock.
  * - `left`: the transaction has ended.
  */
-type State = 'held' | 'lapsed' | 'regaining' | 'left'
+type State = 'optimistic' | 'held' | 'lapsed' | 'regaining' | 'left'
 
 const transitions: Readonly<Record<State, readonly State[]>> = {
+  optimistic: ['regaining', 'left'],
   held: ['lapsed', 'left'],
   lapsed: ['regaining', 'left'],
   regaining: ['held', 'left'],
@@ -32,37 +35,53 @@ const transitions: Readonly<Record<State, readonly State[]>> = {
 /** A transaction that has paused twice is likely to pause again, so it releases the lock sooner. */
 const regainedHoldMs = 100
 
+/** An optimistic transaction takes the lock once other work has made it repeat many statements. */
+const optimisticReplaysMax = 100
+
+export type Start = Grant | OptimisticStart
+
 export class TransactionLock {
   readonly ticket: Ticket
-  readonly grant: Grant
+  readonly start: Start
+  /** How many statements the transaction's trials have repeated. */
+  replays = 0
   /** Returns for how long the transaction has had no call in progress. */
   idleMs: () => number = () => 0
   /** How often the lock is still regained for the whole `holdMs`. */
   fullHoldsLeft = 1
   /** Resolves when the caller has seen the end of the commit; null while no commit is under way. */
   commitSeen: Promise<void> | null = null
-  #state: State = 'held'
+  #state: State
   #regainedAt = -Infinity
+  /** The term of the member's copy when the lock was granted; undefined without a copy. */
+  #grantTerm: number | undefined
+  /** Whether the leader that granted the lock has applied the commit, and so may have a holder. */
+  #hasPassedOn = false
   readonly #link: LockLink
   readonly #settings: WriteLockSettings
-  readonly #waitForLock: (deadline: Deadline) => Promise<unknown>
+  readonly #waitForLock: (deadline: Deadline) => Promise<Grant>
   #stopRenewing = (): void => {}
   #renewal: Promise<void> | null = null
 
-  /** `waitForLock` waits until the ticket has the write lock again. */
+  /** `waitForLock` waits until the ticket has the write lock. */
   constructor(
     link: LockLink,
     ticket: Ticket,
-    grant: Grant,
+    start: Start,
     settings: WriteLockSettings,
-    waitForLock: (deadline: Deadline) => Promise<unknown>,
+    waitForLock: (deadline: Deadline) => Promise<Grant>,
   ) {
     this.ticket = ticket
-    this.grant = grant
+    this.start = start
+    this.#state = 'endStatements' in start ? 'optimistic' : 'held'
     this.#link = link
     this.#settings = settings
     this.#waitForLock = waitForLock
-    this.#keepRenewing(settings.holdMs)
+    if (this.isHeld) this.#keepRenewing(settings.holdMs)
+  }
+
+  get isOptimistic(): boolean {
+    return this.#state === 'optimistic'
   }
 
   get isHeld(): boolean {
@@ -71,43 +90,79 @@ export class TransactionLock {
 
   /** Whether to call `regain`. Not too often: the transaction may await a write that it blocks. */
   get shouldRegain(): boolean {
+    if (this.isOptimistic) return this.replays > optimisticReplaysMax
     return this.#state === 'lapsed' && this.#link.runtime.now() >= this.#regainedAt + leaseMs
   }
 
   /**
    * Retakes an expired lock; without it, each concurrent write forces a replay of all statements.
    * Waits only briefly, as the holder may be waiting for this transaction. Renewals keep trying.
+   * Resolves with the index that the next statements must see.
    */
-  async regain({ leftMs, signal }: Deadline): Promise<void> {
-    const link = this.#link
-    this.#enter('regaining')
+  async regain({ leftMs, signal }: Deadline): Promise<number> {
     const timeoutMs = Math.max(1, Math.min(leaseMs, leftMs / 2))
-    await this.#waitForLock(link.startDeadline({ timeoutMs, signal })).catch(() => {})
-    // If the transaction has ended during the wait, the grant may have followed its release.
-    if (this.#state === 'left') return this.#release(undefined)
-    const { claim, holdMs } = this.#settings
-    const isBrief = claim === '' && this.fullHoldsLeft-- <= 0
-    if (isBrief) this.#regainedAt = link.runtime.now()
-    this.#enter('held')
-    this.#keepRenewing(isBrief ? Math.min(holdMs, regainedHoldMs) : holdMs)
+    const grant = await this.#ask(this.#link.startDeadline({ timeoutMs, signal })).catch(() => null)
+    this.#hold()
+    return grant?.index ?? 0
+  }
+
+  /** Waits for the lock on behalf of an optimistic commit, which must not go ahead without it. */
+  async takeForCommit(deadline: Deadline): Promise<void> {
+    await this.#ask(deadline)
+    this.#hold()
+  }
+
+  /** Ends the trial in the member's copy, for the commit or for good. */
+  endStatements(): void {
+    this.#link.endOwnTrial(this.ticket)
+    if ('endStatements' in this.start) this.start.endStatements()
   }
 
   /** Records a commit until the turn after its end, in which its caller continues. */
   followCommit(commit: Promise<unknown>): void {
     const afterCaller = (): Promise<void> => nextTurn(this.#link.runtime)
-    this.commitSeen = commit.then(afterCaller, afterCaller).then(() => {
+    const applied = (): Promise<void> => {
+      this.#hasPassedOn = this.#grantTerm !== undefined && this.#term() === this.#grantTerm
+      return afterCaller()
+    }
+    this.commitSeen = commit.then(applied, afterCaller).then(() => {
       this.commitSeen = null
     })
   }
 
-  /** Releases the lock and ends the trial. */
-  leave(): void {
-    this.#giveUp('left')
+  /** Releases the lock and ends the trial, which may have run on the leader. */
+  leave(hasUsedLeader = true): void {
+    if ('endStatements' in this.start) this.endStatements()
+    if (this.isOptimistic && !hasUsedLeader) this.#enter('left')
+    else this.#giveUp('left')
   }
 
-  /** The leader takes a claim in a request as the sign that the ticket was granted the lock. */
+  #ask(deadline: Deadline): Promise<Grant> {
+    this.#enter('regaining')
+    if ('endStatements' in this.start) this.start.endStatements()
+    return this.#waitForLock(deadline)
+  }
+
+  #hold(): void {
+    // If the transaction has ended during the wait, the grant may have followed its release.
+    if (this.#state === 'left') {
+      this.#release(undefined)
+      return
+    }
+    const { claim, holdMs } = this.#settings
+    const isBrief = claim === '' && this.fullHoldsLeft-- <= 0
+    if (isBrief) this.#regainedAt = this.#link.runtime.now()
+    this.#enter('held')
+    this.#keepRenewing(isBrief ? Math.min(holdMs, regainedHoldMs) : holdMs)
+  }
+
+  /** A new leader takes a claim in a request as the sign that the ticket was the last holder. */
   get #claim(): string | undefined {
-    return this.isHeld ? this.#settings.claim : undefined
+    return this.isHeld && !this.#hasPassedOn ? this.#settings.claim : undefined
+  }
+
+  #term(): number | undefined {
+    return this.#link.ownCopy()?.term()
   }
 
   #enter(next: State): void {
@@ -131,6 +186,7 @@ export class TransactionLock {
   }
 
   #keepRenewing(holdMs: number): void {
+    this.#grantTerm = this.#term()
     const renewed = (): void => {
       this.#renewal = null
     }

@@ -1,0 +1,31 @@
+/** Sends the commit of a transaction. Without the write lock, it first waits for the holder. */
+import type { KontikiError, OperationSettings } from 'kontiki'
+import type { Correction } from '../engine/commands.ts'
+import { encodeParkable } from '../engine/parkable.ts'
+import { pieceBytes } from '../engine/pieces.ts'
+import { decodeResponse } from '../engine/values.ts'
+import type { TransactionLock } from '../write-lock/transaction-lock.ts'
+import { needsLegacyFormat, type Route, startDeadline } from './route.ts'
+
+/** Resolves with the counters that have changed since the trial, if any. */
+export async function sendCommit(
+  route: Route,
+  lock: TransactionLock,
+  command: Uint8Array,
+  limits: OperationSettings,
+): Promise<Correction[] | null> {
+  const send = async (bytes: Uint8Array): Promise<Correction[] | null> => {
+    const response = await route.propose(bytes, startDeadline(route, limits).settings)
+    return decodeResponse(response) as Correction[] | null
+  }
+  lock.endStatements()
+  if (!lock.isOptimistic) return await send(command)
+  const parkable = encodeParkable({ pass: '', mayWait: true, command })
+  try {
+    if (parkable.length <= pieceBytes) return await send(parkable)
+  } catch (error) {
+    if (!needsLegacyFormat(error as KontikiError)) throw error
+  }
+  await lock.takeForCommit(startDeadline(route, limits))
+  return await send(command)
+}

@@ -1,0 +1,55 @@
+/**
+ * The leader's record of one transaction's time with the write lock. The transaction needs the hold
+ * flag in the log, behind all commands that it must see. A later leader honours its lock only then.
+ */
+import type { OwnLog } from 'kontiki/internal/state-machine'
+import type { Runtime } from '../engine/runtime.ts'
+import { encode } from '../engine/values.ts'
+import type { DecodedTicket } from './tickets.ts'
+import { parkMsMax } from './timing.ts'
+
+export interface EarlyGrant {
+  readonly index: number
+  readonly earlyTerm: number
+}
+
+const holdCommand = encode(['hold'])
+
+export class Turn {
+  readonly holder: DecodedTicket
+  /** Whether another command may have changed what the holder has read, or its counters. */
+  isDisturbed = false
+  /** Whether the leader has proposed a hold flag for this turn, which has no answer yet. */
+  awaitsFlag = false
+  /** Set while that flag is in the log, until the holder has been told of it. */
+  earlyGrant: EarlyGrant | null = null
+  readonly #runtime: Runtime
+  readonly #longAt: number
+
+  constructor(holder: DecodedTicket, runtime: Runtime) {
+    this.holder = holder
+    this.#runtime = runtime
+    this.#longAt = runtime.now() + parkMsMax
+  }
+
+  /** Whether the turn has lasted so long that no further command is parked for it. */
+  get isLong(): boolean {
+    return this.#runtime.now() >= this.#longAt
+  }
+
+  /** Calls `wake` whenever the holder can get another answer. */
+  appendFlag(log: OwnLog, mayBeEarly: boolean, wake: () => void): void {
+    this.awaitsFlag = true
+    log.append(holdCommand, this.holder.instance, {
+      appended: (index, earlyTerm) => {
+        if (mayBeEarly) this.earlyGrant = { index, earlyTerm }
+        wake()
+      },
+      answered: () => {
+        this.awaitsFlag = false
+        this.earlyGrant = null
+        wake()
+      },
+    })
+  }
+}

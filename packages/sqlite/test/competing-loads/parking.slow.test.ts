@@ -1,0 +1,166 @@
+/** The leader parks writes, and passes the lock on with a commit. A hop takes 2 ms here. */
+import { beforeAll, expect, test } from 'vitest'
+import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import type { Database } from '../../src/index.ts'
+import { checkOut, insert, type Members, openMembers, pages } from './members.ts'
+
+beforeAll(provideDriver, 900_000)
+
+const roundTripMs = 4
+
+/** Calls inserts without waiting for them, until `isOver`. Expects them to keep their order. */
+async function insertInOrder(members: Members, db: Database, isOver: () => boolean) {
+  const { random, sleep } = members
+  const running = []
+  while (!isOver()) {
+    const settings = random.chance(0.05) ? { signal: new AbortController().signal } : {}
+    running.push(db.run(insert, ['plain'], settings))
+    await sleep(random.between(0, 4))
+  }
+  const ids = (await Promise.all(running)).map(({ lastInsertRowid }) => Number(lastInsertRowid))
+  expect(ids).toEqual(ids.toSorted((a, b) => a - b))
+}
+
+test('a write that meets a short transaction ends together with its commit', async () => {
+  const { follower, other, sleep, now } = await openMembers()
+  const tx = await follower.begin()
+  await tx.get(`${insert} RETURNING id`, ['first'])
+  const written = other.run(insert, ['second']).then(now)
+  await sleep(30)
+  await tx.commit()
+  const committedAt = now()
+  expect((await written) - committedAt).toBeLessThan(roundTripMs / 2)
+  expect(await other.get(pages)).toEqual({ pages: 'first,second' })
+})
+
+test('the next transaction begins together with the answer to the commit', async () => {
+  const { follower, other, sleep, now } = await openMembers()
+  const tx = await follower.begin()
+  await tx.run(insert, ['first'])
+  const next = other.transaction(async (one) => [await one.get(pages), now()] as const)
+  await sleep(30)
+  await tx.commit()
+  const committedAt = now()
+  const [seen, seenAt] = await next
+  expect(seen).toEqual({ pages: 'first' })
+  expect(seenAt - committedAt).toBeLessThan(roundTripMs / 2)
+})
+
+test('a rollback lets the parked writes through, ahead of the next transaction', async () => {
+  const { leader, follower, other, sleep, timeOf } = await openMembers()
+  const tx = await follower.begin()
+  const written = other.run(insert, ['parked'])
+  const next = leader.transaction((one) => one.get(pages))
+  await sleep(30)
+  await tx.rollback()
+  expect(await timeOf(written)).toBeLessThan(3 * roundTripMs)
+  expect(await next).toEqual({ pages: 'parked' })
+})
+
+test('a write that gives up behind a transaction is not applied', async () => {
+  const { follower, other, leader, sleep } = await openMembers()
+  const tx = await follower.begin({ exclusive: 'the import' })
+  await sleep(10)
+  const stop = new AbortController()
+  const aborted = leader.run(insert, ['aborted'], { signal: stop.signal }).catch((error) => error)
+  const late = other.run(insert, ['late'], { timeoutMs: 1000 }).catch((error) => error)
+  await sleep(20)
+  stop.abort()
+  expect(await aborted).toMatchObject({ outcome: 'notApplied' })
+  const message = expect.stringContaining('the import')
+  expect(await late).toMatchObject({ code: 'TIMEOUT', outcome: 'notApplied', message })
+  await tx.commit()
+  expect(await other.get(pages)).toEqual({ pages: null })
+})
+
+test('a write with a short timeout is not held up by a parked write of its program', async () => {
+  const { follower, other, sleep } = await openMembers()
+  await using _ = await follower.begin()
+  const parked = other.run(insert, ['patient'])
+  await sleep(5)
+  await other.run(insert, ['urgent'], { timeoutMs: 60 })
+  await parked
+  expect(await other.get(pages)).toEqual({ pages: 'patient,urgent' })
+})
+
+test('once writes have gone ahead of an idle transaction, no write waits for it', async () => {
+  const { leader, follower, other, timeOf } = await openMembers()
+  await using _ = await follower.begin({ holdMs: 60_000 })
+  await other.run(insert, ['ahead'], { timeoutMs: 900 })
+  expect(await leader.get(pages)).toEqual({ pages: 'ahead' })
+  expect(await timeOf(leader.run(insert, ['later']))).toBeLessThan(3 * roundTripMs)
+})
+
+test('a holder that writes have overtaken keeps the lock for its second commit', async () => {
+  const { leader, follower, other } = await openMembers()
+  const tx = await follower.begin()
+  await tx.run(insert, ['holder'])
+  const next = leader.transaction((one) => one.get(pages))
+  // This changes the rowid of the insert, so the first commit fails.
+  await other.run(insert, ['ahead'], { timeoutMs: 60 })
+  await tx.commit()
+  expect(await next).toEqual({ pages: 'ahead,holder' })
+})
+
+test("a burst of writes does not keep its own program's commit from the leader", async () => {
+  const { follower, timeOf } = await openMembers()
+  const tx = await follower.begin()
+  await tx.get(`${insert} RETURNING id`, ['holder'])
+  const burst = Array.from({ length: 500 }, () => follower.run(insert, ['burst']))
+  expect(await timeOf(tx.commit())).toBeLessThan(3 * roundTripMs)
+  const ids = (await Promise.all(burst)).map(({ lastInsertRowid }) => lastInsertRowid)
+  expect(ids).toEqual(ids.map((_, i) => i + 2))
+})
+
+test('a write in pieces keeps its place among parked writes', async () => {
+  const { follower, other, sleep } = await openMembers()
+  const tx = await follower.begin()
+  await tx.get(`${insert} RETURNING id`, ['holder'])
+  const large = "INSERT INTO visits (page) VALUES ('large' || substr(?, 1, 0))"
+  const written = Promise.all([
+    other.run(insert, ['before']),
+    other.run(large, ['x'.repeat(3e6)]),
+    other.run(insert, ['after']),
+  ])
+  await sleep(30)
+  await tx.commit()
+  await written
+  expect(await other.get(pages)).toEqual({ pages: 'holder,before,large,after' })
+})
+
+test('writes keep their order when a transaction ends just after their refusal', async () => {
+  const members = await openMembers()
+  const { follower, other, sleep } = members
+  let isOver = false
+  const writing = insertInOrder(members, other, () => isOver)
+  for (let holdMs = 90; holdMs < 110; holdMs++) {
+    await checkOut(follower, () => sleep(holdMs))
+    // A short transaction makes the leader give passes again.
+    await checkOut(follower)
+    await checkOut(follower)
+  }
+  isOver = true
+  await writing
+})
+
+test('no transaction has a conflict while the leadership changes hands', async () => {
+  const { all, cluster, world, random, sleep } = await openMembers()
+  let isOver = false
+  const loop = async (work: () => Promise<unknown>) => {
+    while (!isOver) await work()
+  }
+  const loops = Promise.all([
+    ...all.map((db) => loop(() => checkOut(db))),
+    ...all.map((db) => loop(() => db.run(insert, ['plain']).then(() => sleep(10)))),
+  ])
+  const handOver = async () => {
+    for (let change = 1; change <= 20; change++) {
+      await sleep(random.between(60, 80))
+      const last = cluster.leader
+      world.server(last as string)?.running?.host.member.replica?.handOver(() => {})
+      await cluster.until(() => ![null, last].includes(cluster.leader))
+    }
+    isOver = true
+  }
+  await Promise.all([loops, handOver()])
+}, 120_000)
