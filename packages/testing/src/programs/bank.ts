@@ -3,7 +3,12 @@
  * transfer records the balance that it has read. In the end, replaying the transfers in order must
  * reproduce all reads and all balances, and all members must have the same content.
  */
-import { type Database, defineDatabase, type Transaction } from '@kontiki/sqlite'
+import {
+  type Database,
+  defineDatabase,
+  type InteractiveTransaction,
+  type Transaction,
+} from '@kontiki/sqlite'
 import type { DiskMachine } from 'kontiki/internal/library'
 import { isDamage } from 'kontiki/internal/state-machine'
 import { requestBytesMax } from 'kontiki/internal/store-api'
@@ -162,7 +167,7 @@ export class Bank implements Workload {
     const { random, marks } = this.#stage
     const [, source, target, amount] = transfer
     let runs = 0
-    await db.transaction(async (tx) => {
+    const run = async (tx: InteractiveTransaction): Promise<void> => {
       if (++runs > 1) marks.hit('SQL transaction repeated after a conflict')
       const add = async (id: number, change: number): Promise<number> => {
         const balance = Number((await tx.get(balanceSql, [id]))?.balance)
@@ -176,7 +181,8 @@ export class Bank implements Workload {
       if (random.chance(0.1)) await tx.batch([failing]).catch(() => {})
       await add(target, amount)
       await tx.exec(`${insertTransferSql} (?, ?, ?, ?, ?)`, [...transfer, seen])
-    })
+    }
+    await db.transaction(run, { optimistic: random.chance(0.5) })
     marks.hit('SQL transaction committed')
   }
 
@@ -216,10 +222,13 @@ export class Bank implements Workload {
   async #checkByReplay(db: Database): Promise<void> {
     const stage = this.#stage
     const mustExist = [...this.#isCommittedBySerial]
-    const { transfers, stored } = await db.transaction(async (tx) => ({
+    const read = async (tx: InteractiveTransaction) => ({
       transfers: await tx.table('SELECT serial, source, target, amount, seen FROM transfers'),
       stored: await tx.table('SELECT balance FROM accounts ORDER BY id'),
-    }))
+    })
+    const { transfers, stored } = await db.transaction(read, {
+      optimistic: stage.random.chance(0.5),
+    })
     const rows = transfers.rows as [...Transfer, seen: number][]
     const balances = new Array<number>(accountCount).fill(0)
     for (const [serial, source, target, amount, seen] of rows) {

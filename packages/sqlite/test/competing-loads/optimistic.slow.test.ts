@@ -1,0 +1,220 @@
+/** `db.transaction` with `optimistic`, on three members. A hop takes 2 ms here. */
+import { beforeAll, expect, test, vi } from 'vitest'
+import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { SqlError } from '../../src/engine/errors.ts'
+import { Trial } from '../../src/engine/trial.ts'
+import { malformedMessage } from '../../src/engine/values.ts'
+import type {
+  Database,
+  InteractiveTransaction,
+  TransactionCallbackSettings,
+} from '../../src/index.ts'
+import { DatabaseFile } from '../../src/member/database-file.ts'
+import { WriteLockServer } from '../../src/write-lock/server.ts'
+import { untilTestEnds } from '../transactions/simulated.ts'
+import { checkOut, insert, type Members, openMembers, pages } from './members.ts'
+
+beforeAll(provideDriver, 900_000)
+
+const optimistic = { optimistic: true }
+const stockOf = 'SELECT stock FROM products WHERE id = ?'
+
+async function openShop(): Promise<Members> {
+  const members = await openMembers()
+  for (let id = 2; id <= 9; id++) {
+    await members.leader.run('INSERT INTO products (id, stock) VALUES (?, 0)', [id])
+  }
+  return members
+}
+
+async function restock(tx: InteractiveTransaction, id: number): Promise<void> {
+  const { stock } = (await tx.get(stockOf, [id])) as { stock: number }
+  await tx.run('UPDATE products SET stock = ? WHERE id = ?', [stock + 1, id])
+  // The rowid of this insert differs at the commit, which is no conflict since nobody reads it.
+  await tx.run(insert, ['restock'])
+}
+
+/** Runs nine loops of transactions. Returns how many have committed, and how many have begun. */
+async function runLoops(members: Members, rows: number, settings: TransactionCallbackSettings) {
+  const { all, now, leader } = members
+  const total = async () => Number((await leader.get('SELECT sum(stock) AS n FROM products'))?.n)
+  const before = await total()
+  const endsAt = now() + 1000
+  const counts = { commits: 0, runs: 0 }
+  const loop = async (db: Database, id: number) => {
+    for (; now() < endsAt; counts.commits++) {
+      await db.transaction((tx) => restock(tx, id).finally(() => counts.runs++), settings)
+    }
+  }
+  await Promise.all([...all, ...all, ...all].map((db, i) => loop(db, 1 + (i % rows))))
+  expect(await total()).toBe(before + counts.commits)
+  return counts
+}
+
+test('transactions on different rows do not wait for each other, and run once', async () => {
+  const members = await openShop()
+  const locked = await runLoops(members, 9, {})
+  const { commits, runs } = await runLoops(members, 9, optimistic)
+  expect(commits).toBeGreaterThan(3 * locked.commits)
+  expect(runs).toBe(commits)
+}, 120_000)
+
+test('transactions on one row all succeed, nearly as fast as with the lock', async () => {
+  const members = await openShop()
+  const locked = await runLoops(members, 1, {})
+  const { commits } = await runLoops(members, 1, optimistic)
+  expect(commits).toBeGreaterThan(0.85 * locked.commits)
+}, 120_000)
+
+test('after a conflict, the callback runs again with the lock', async () => {
+  const { follower, other, cluster } = await openShop()
+  const holders: unknown[] = []
+  await follower.transaction(async (tx) => {
+    await restock(tx, 1)
+    const { machine } = cluster.status(cluster.leader as string) ?? {}
+    if (holders.push(machine?.['db.writeLockPurpose']) > 1) return
+    // This would wait for half of its timeout if the transaction had the lock.
+    await other.run('UPDATE products SET stock = 10 WHERE id = 1')
+  }, optimistic)
+  expect(holders).toEqual([undefined, 'a transaction'])
+  expect(await other.get(stockOf, [1])).toEqual({ stock: 11 })
+})
+
+test.each([30, 300])('the commit waits for a holder that takes %d ms', async (holdMs) => {
+  const { follower, other, sleep } = await openShop()
+  let holding: Promise<void> | undefined
+  await other.transaction(async (tx) => {
+    await tx.exec(insert, ['optimistic'])
+    await new Promise<void>((resolve) => {
+      holding ??= checkOut(follower, () => Promise.all([resolve(), sleep(holdMs)]))
+    })
+  }, optimistic)
+  await holding
+  expect(await other.get(pages)).toEqual({ pages: 'checkout,optimistic' })
+})
+
+test('a commit that gets no lock in time is not applied, and leaves the queue', async () => {
+  const { follower, other, timeOf } = await openShop()
+  let holder: Awaited<ReturnType<Database['begin']>> | undefined
+  const run = async (tx: InteractiveTransaction) => {
+    await tx.exec(insert, ['optimistic'])
+    holder = await follower.begin({ exclusive: 'the import' })
+  }
+  await expect(other.transaction(run, { ...optimistic, timeoutMs: 500 })).rejects.toMatchObject({
+    code: 'TIMEOUT',
+    outcome: 'notApplied',
+    message: expect.stringContaining('the import'),
+  })
+  await holder?.commit()
+  expect(await timeOf(checkOut(follower))).toBeLessThan(50)
+  expect(await other.get(pages)).toEqual({ pages: 'checkout' })
+})
+
+test('a commit in pieces takes the lock', async () => {
+  const { follower, other, sleep } = await openShop()
+  let holding: Promise<void> | undefined
+  await other.transaction(async (tx) => {
+    await tx.exec("INSERT INTO visits (page) VALUES ('large' || substr(?, 1, 0))", [
+      'x'.repeat(3e6),
+    ])
+    await new Promise<void>((resolve) => {
+      holding ??= checkOut(follower, () => Promise.all([resolve(), sleep(80)]))
+    })
+  }, optimistic)
+  await holding
+  expect(await other.get(pages)).toEqual({ pages: 'checkout,large' })
+})
+
+test.each(['returns', 'throws'])('a reader that %s sees each completed write', async (kind) => {
+  const { leader, follower, cluster, all, sleep } = await openShop()
+  const lagging = cluster.serverIds[all.indexOf(follower)]
+  const { apply } = DatabaseFile.prototype
+  const spy = untilTestEnds(vi.spyOn(DatabaseFile.prototype, 'apply'))
+  spy.mockImplementation(function (this: DatabaseFile, batch) {
+    const run = () => apply.call(this, batch)
+    return Reflect.get(this.requests.status(), 'id') === lagging ? sleep(200).then(run) : run()
+  })
+  await leader.run(insert, ['completed'])
+  const read = async (tx: InteractiveTransaction) => {
+    const seen = await tx.get(pages)
+    return kind === 'returns' ? seen : Promise.reject(seen)
+  }
+  const seen = await follower.transaction(read, optimistic).catch((thrown) => thrown)
+  expect(seen).toEqual({ pages: 'completed' })
+  spy.mockRestore()
+  await follower.ready()
+})
+
+test('a reader never sees rows of two states', async () => {
+  const { follower, other } = await openShop()
+  let runs = 0
+  const seen = await follower.transaction(async (tx) => {
+    const first = await tx.get(stockOf, [1])
+    if (++runs === 1) await moveStock(other, follower)
+    return [first, await tx.get(stockOf, [2])]
+  }, optimistic)
+  expect([runs, seen]).toEqual([2, [{ stock: -1 }, { stock: 1 }]])
+})
+
+async function moveStock(writer: Database, reader: Database): Promise<void> {
+  await writer.run('UPDATE products SET stock = 2 * id - 3 WHERE id IN (1, 2)')
+  await reader.get(pages)
+}
+
+test('a slow callback holds up no other transaction', async () => {
+  const { follower, sleep, timeOf } = await openShop()
+  const slow = follower.transaction((tx) => restock(tx, 1).then(() => sleep(1000)), optimistic)
+  const quick = [optimistic, {}].map((settings, i) =>
+    timeOf(follower.transaction((tx) => restock(tx, 2 + i), settings)),
+  )
+  expect(Math.max(...(await Promise.all(quick)))).toBeLessThan(30)
+  await slow
+})
+
+test('a long transaction beside steady writes takes the lock, and repeats little', async () => {
+  const { follower, other, sleep } = await openShop()
+  const { mock } = untilTestEnds(vi.spyOn(Trial.prototype, 'run'))
+  let isOver = false
+  const writing = (async () => {
+    while (!isOver) await other.run('UPDATE products SET views = 1 WHERE id = 1')
+  })()
+  await follower.transaction(async (tx) => {
+    for (let i = 0; i < 200; i++) await tx.exec(insert, ['long']).then(() => sleep(5))
+  }, optimistic)
+  isOver = true
+  await writing
+  const steps = mock.calls.flatMap(([request]) => (request.kind === 'step' ? request.replayed : []))
+  expect(steps.length).toBeLessThan(400)
+})
+
+test("SQL's time is the leader's", async () => {
+  const { follower } = await openShop()
+  untilTestEnds(vi.spyOn(WriteLockServer.prototype, 'start')).mockReturnValue([0, 86_400_000])
+  const today = await follower.transaction((tx) => tx.get("SELECT date('now') AS day"), optimistic)
+  expect(today).toEqual({ day: '1970-01-02' })
+})
+
+test('a transaction follows the writes that its program has called before it', async () => {
+  const { follower, other, sleep } = await openShop()
+  const holding = checkOut(other, () => sleep(50))
+  await sleep(20)
+  const written = follower.run(insert, ['earlier'])
+  const seen = await follower.transaction((tx) => tx.get(pages), optimistic)
+  expect(seen).toEqual({ pages: 'checkout,earlier' })
+  await Promise.all([holding, written])
+})
+
+test('a leader that does not know the request makes the transaction take the lock', async () => {
+  const { follower } = await openShop()
+  untilTestEnds(vi.spyOn(WriteLockServer.prototype, 'start')).mockImplementation(() => {
+    throw new SqlError('BAD_INPUT', malformedMessage)
+  })
+  await follower.transaction((tx) => restock(tx, 1), optimistic)
+  expect(await follower.get(stockOf, [1])).toEqual({ stock: 1 })
+})
+
+test('the setting must be a boolean', async () => {
+  const { follower } = await openMembers()
+  const refused = follower.transaction(() => {}, { optimistic: 'yes' as never })
+  await expect(refused).rejects.toThrow(/optimistic/)
+})
