@@ -1,5 +1,5 @@
 /** `kontiki sql --listen`: serves a database to libSQL's clients on a port. */
-import { randomBytes } from 'node:crypto'
+import { hash, randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
@@ -40,6 +40,7 @@ export async function serveLibsql(db: Database, flags: ListenFlags): Promise<voi
   const authToken = givenToken || randomBytes(32).toString('hex')
   const handler = libsqlHandler(db, { authToken, extendedCodes })
   const server = createServer({ keepAliveTimeout }, (incoming, outgoing) => {
+    if (incoming.headers['sec-websocket-key'] !== undefined) return refuseWebSocket(incoming)
     forward(handler, incoming, outgoing).catch((error) => {
       if (!outgoing.destroyed) complain('kontiki sql', reasonFor(error))
       outgoing.destroy()
@@ -60,6 +61,23 @@ export async function serveLibsql(db: Database, flags: ListenFlags): Promise<voi
   await once(signal, 'abort')
   server.close()
   server.closeAllConnections()
+}
+
+/** A client shows only the status of a failed handshake, so accept it, and close with a reason. */
+function refuseWebSocket({ headers, socket }: IncomingMessage): void {
+  const key = `${headers['sec-websocket-key']}258EAFA5-E914-47DA-95CA-C5AB0DC85B11`
+  const protocol = headers['sec-websocket-protocol']?.split(',')[0]
+  const lines = [
+    'HTTP/1.1 101 Switching Protocols',
+    'upgrade: websocket',
+    'connection: upgrade',
+    `sec-websocket-accept: ${hash('sha1', key, 'base64')}`,
+    ...(protocol ? [`sec-websocket-protocol: ${protocol}`] : []),
+  ]
+  const reason = 'Kontiki has no WebSockets: use a URL with http: or https:'
+  // A close frame of RFC 6455, with the code 1003, "unsupported data".
+  const frame = Buffer.from([0x88, reason.length + 2, 0x03, 0xeb, ...Buffer.from(reason)])
+  socket.end(Buffer.concat([Buffer.from(`${lines.join('\r\n')}\r\n\r\n`), frame]))
 }
 
 /** Passes a request of node:http to the handler, and aborts it if the client disconnects. */

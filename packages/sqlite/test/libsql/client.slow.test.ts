@@ -121,6 +121,8 @@ test('kontiki sql --listen serves on loopback, with a generated or a given token
   expect(await observe(client, program)).toEqual(await observe(fileClient(), program))
   const refused = createClient({ url }).execute('SELECT 1')
   await expect(refused).rejects.toMatchObject({ code: 'UNAUTHORIZED' })
+  const overSocket = createClient({ url: url?.replace('http', 'ws'), authToken })
+  await expect(overSocket.execute('SELECT 1')).rejects.toThrow('Kontiki has no WebSockets')
 
   const [, otherUrl] = await given.shows(/url: (\S+)\n/)
   await createClient({ url: otherUrl, authToken: 'given' }).execute('SELECT * FROM parents')
