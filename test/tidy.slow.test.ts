@@ -20,7 +20,7 @@ import { type Code, codeBelow, filesBelow, readText, type Violation } from './ti
 
 const source = packages.flatMap((folder) => codeBelow(`${folder}/src`))
 const tests = ['.', ...packages].flatMap((folder) => codeBelow(posix.join(folder, 'test')))
-const scripts = codeBelow('scripts')
+const scripts = ['scripts', 'site'].flatMap(codeBelow)
 const bin = ['.', 'packages/server', 'packages/testing'].flatMap((folder) => {
   return codeBelow(posix.join(folder, 'bin'))
 })

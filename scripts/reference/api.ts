@@ -28,8 +28,9 @@ the end of the block.`
 const htmlReference = `## HTML reference
 
 The HTML reference has every export of every entry, with its complete comment, its examples and a
-search. To build it, run \`npm run docs\` in a clone of the repository, and open
-\`dist/api/index.html\`. Your editor shows the same types and comments.`
+search. It is the tab "API" of the manual's site. To read that site, run
+\`npm run docs && npm run docs:serve\` in a clone of the repository. Your editor shows the same
+types and comments.`
 
 /** The sections that most readers look for come first. The others follow by name. */
 const first = ['Keyspace', 'Store', 'MemberStore', 'Database']

@@ -1,0 +1,78 @@
+/** The settings of VitePress. `site/build.ts` prepares its pages, and adds the other parts. */
+import { resolve } from 'node:path'
+import { type DefaultTheme, defineConfig, type MarkdownRenderer } from 'vitepress'
+import { anchor } from '../../scripts/reference/markdown.ts'
+import { description, internals, manual, type Section } from '../contents.ts'
+import { outputFolder, stagingFolder } from '../repository.ts'
+
+const base = process.env.KONTIKI_SITE_BASE ?? '/'
+
+function groupOf({ title, entries }: Section, collapsed: boolean): DefaultTheme.SidebarItem {
+  const items = entries.map(({ title, place }) => ({ text: title, link: `/${place}` }))
+  return { text: title, collapsed, items }
+}
+
+function adaptMarkdown(markdown: MarkdownRenderer): void {
+  markdown.core.ruler.push('kontiki', ({ tokens }) => {
+    for (const token of tokens.flatMap(({ children }) => children ?? [])) {
+      // Vue would evaluate {{ }} in code.
+      if (token.type === 'code_inline') token.attrSet('v-pre', '')
+      // With a target, the browser loads the other parts of the site, and not VitePress's router.
+      if (/^\.[^#]*\.html/.test(token.attrGet('href') ?? '')) token.attrSet('target', '_self')
+    }
+  })
+}
+
+/**
+ * Ranks the manual above the pages for contributors, and the top of a page above its sections.
+ * VitePress copies this function into the browser, so it can use nothing around it.
+ */
+function boostDocument(id: string, _term: string, fields?: { titles?: string[] }): number {
+  const isManual = /\/docs\/(?!decisions|internals)/.test(id)
+  const isTop = fields?.titles?.length === 0
+  return (isManual ? 1 : 0.4) * (isTop ? 1.5 : 1)
+}
+
+export default defineConfig({
+  title: 'Kontiki',
+  description,
+  base,
+  srcDir: resolve(stagingFolder),
+  outDir: resolve(outputFolder),
+  cacheDir: 'dist/cache',
+  // Otherwise each page would contain the sidebar's data.
+  metaChunk: true,
+  head: [['link', { rel: 'icon', href: `${base}icon.svg` }]],
+  markdown: {
+    theme: { light: 'github-light-default', dark: 'github-dark-default' },
+    anchor: { slugify: anchor },
+    attrs: { disable: true },
+    config: adaptMarkdown,
+  },
+  vite: {
+    build: {
+      // The search's index is one large file, which a browser loads when the search opens.
+      chunkSizeWarningLimit: 4000,
+      // A picture inside a page's script would also be loaded where it is not shown.
+      assetsInlineLimit: 0,
+    },
+  },
+  themeConfig: {
+    logo: '/icon.svg',
+    nav: [
+      { text: 'Manual', link: '/docs/' },
+      { text: 'API', link: '/api/index.html', target: '_self' },
+      { text: 'Raft lessons', link: '/lessons/index.html', target: '_self' },
+      { text: 'Internals', link: '/docs/internals/' },
+    ],
+    sidebar: [
+      ...manual.map((section) => groupOf(section, false)),
+      ...internals.map((section) => groupOf(section, true)),
+    ],
+    outline: [2, 3],
+    search: {
+      provider: 'local',
+      options: { detailedView: true, miniSearch: { searchOptions: { boostDocument } } },
+    },
+  },
+})

@@ -1,0 +1,5 @@
+/** `npm run docs:serve` prints an address at which a browser shows the built site. */
+import { serveSite } from './server.ts'
+
+const server = await serveSite(4173)
+server.printUrls()
