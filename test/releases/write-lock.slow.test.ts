@@ -32,9 +32,9 @@ async function repeat(call: () => Promise<unknown>): Promise<void> {
 }
 
 /** Each member runs both kinds of transactions and plain writes. Returns the number of orders. */
-async function compete(members: readonly current.Database[]): Promise<number> {
-  const loops = members.flatMap((db) => {
-    const settings = db instanceof current.Database ? { optimistic: true } : {}
+async function compete(members: readonly current.Database[], earlierCount: number) {
+  const loops = members.flatMap((db, at) => {
+    const settings = at < earlierCount ? {} : { optimistic: true }
     return [
       repeat(() => sell(db)),
       repeat(() => db.run(order)),
@@ -63,10 +63,10 @@ test('no transaction has a conflict, whichever release leads', async () => {
   for (const id of ['b', 'a', 'c']) {
     await admin.transferLeadership(id)
     await waitFor('the leader', () => members.every((db) => db.server.status().leaderId === id))
-    orders += await compete(members)
+    orders += await compete(members, 1)
   }
   for (const at of [1, 2]) await start(at, earlier)
-  orders += await compete(members)
+  orders += await compete(members, 3)
   await members[0]?.compare()
   for (const db of members) {
     const totals = 'SELECT count(*) AS orders, (SELECT sum(sold) FROM stock) AS sold FROM orders'
