@@ -439,7 +439,6 @@ test('a loop of statements that waits for the commit is refused, and does not ha
 })
 
 test('Sequelize refuses the commit if a nested transaction has failed beside another', async () => {
-  untilTestEnds(vi.spyOn(console, 'warn')).mockImplementation(ignore)
   const db = open()
   const orm = await allSubjects.Sequelize(libraries, db, {})
   const add = (tx: Subject, amount: number) => tx.transaction((own) => own.all(addSql(1, amount)))
