@@ -21,7 +21,7 @@ import {
 } from './shop.ts'
 import type { KontikiSettings } from './systems.ts'
 
-const { place, directory, library } = fromParent<KontikiSettings>()
+const { place, directory, library, optimistic } = fromParent<KontikiSettings>()
 const closing = new AbortController()
 let kontiki: typeof import('kontiki')
 let store: MemberStore
@@ -51,11 +51,13 @@ async function open(): Promise<Backend> {
       db.all(`SELECT id, name, price FROM products WHERE id IN (${ids.map(() => '?')})`, ids),
     run: async (sql, params) => (await db.run(sql, params)).rows,
     transaction: (action) =>
-      db.transaction((tx) =>
-        action({
-          run: async (sql, params) => (await tx.run(sql, params)).rows,
-          getForUpdate: (sql, params) => tx.get(sql, params),
-        }),
+      db.transaction(
+        (tx) =>
+          action({
+            run: async (sql, params) => (await tx.run(sql, params)).rows,
+            getForUpdate: (sql, params) => tx.get(sql, params),
+          }),
+        optimistic ? { optimistic } : {},
       ),
     addJob: (request) => queue.add(request),
     async countUnfinishedJobs() {

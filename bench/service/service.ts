@@ -21,7 +21,7 @@ export const loadsBaseline = true
 
 export const kindNames = eventNames
 
-const ownSystems = ['kontiki']
+const ownSystems = ['kontiki', 'optimistic']
 const defaultSystems = [...ownSystems, 'peer', 'waiting-peer']
 
 export const systemNames = [...defaultSystems, ...recordedReleases]
@@ -53,7 +53,7 @@ function starterOf(name: string, { baseline, delayed }: Settings): System<Group>
   if (name.endsWith('peer')) return (action) => withPeer(delayed, name === 'waiting-peer', action)
   const clone = (name === 'baseline' && baseline) || thisClone
   const library = recordedReleases.includes(name) ? unpackRelease(name) : clone
-  return (action) => withKontiki({ library }, delayed, action)
+  return (action) => withKontiki({ library, optimistic: name === 'optimistic' }, delayed, action)
 }
 
 async function measureRounds(

@@ -18,6 +18,7 @@ export function versionOf(library: string): string {
 export interface KontikiSettings {
   /** The folder of the release. */
   readonly library: string
+  readonly optimistic?: boolean
 }
 
 export async function withKontiki(settings: KontikiSettings, delayed: Delayed, action: Action) {

@@ -8,6 +8,7 @@ export interface SqlLoad {
   readonly measureMs: number
   /** Whether all transactions take their money from the same account. */
   readonly isOnOneRow?: boolean
+  readonly optimistic?: boolean
 }
 
 /** Node compiles what runs once for a batch only after thousands of batches. */

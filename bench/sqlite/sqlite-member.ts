@@ -25,6 +25,7 @@ answerParent({
   },
 
   transaction(load: SqlLoad) {
+    const options = load.optimistic ? { optimistic: true } : {}
     const operation = () => {
       const [from, to] = nextAccounts(load)
       return db.transaction(async (tx) => {
@@ -32,7 +33,7 @@ answerParent({
         const balance = Number(source?.balance) - 1
         await tx.run('UPDATE accounts SET balance = ? WHERE id = ?', [balance, from])
         await tx.run('UPDATE accounts SET balance = balance + 1 WHERE id = ?', [to])
-      })
+      }, options)
     }
     return closedLoop({ ...load, operation })
   },

@@ -1,4 +1,4 @@
-/** Benchmark of nine transactions in flight: in Kontiki and in PostgreSQL. */
+/** Benchmark of nine transactions in flight: with the write lock, optimistic, and in PostgreSQL. */
 import pg from 'pg'
 import type { Row, Settings } from '../load/benchmark.js'
 import { type Delayed, Group } from '../load/group.mjs'
@@ -16,7 +16,7 @@ export const measureMs = 2000
 
 export const runsItsRounds = true
 
-export const systemNames = ['kontiki', 'postgres']
+export const systemNames = ['kontiki', 'optimistic', 'postgres']
 
 /** Runs a load on a host. Host 0 has the leader or the primary. */
 type RunOn = (host: number, load: SqlLoad) => Promise<Measured>
@@ -49,10 +49,10 @@ export async function run(settings: Settings): Promise<Row[]> {
   const rounds = new Rounds()
   const systems = chosenSystems.map((name) => ({
     name,
-    start: name === 'postgres' ? postgres(delayed) : kontiki(delayed),
+    start: name === 'postgres' ? postgres(delayed) : kontiki(delayed, name === 'optimistic'),
   }))
   await withSystems(systems, (started) => measureRounds(started, settings, rounds))
-  const ratios = rounds.ratios(['kontiki'], workloads.map(rateOf))
+  const ratios = rounds.ratios(['kontiki', 'optimistic'], workloads.map(rateOf))
   console.log(`\n${rounds.table()}\n${ratios}`)
   return rounds.rows('transactions')
 }
@@ -95,13 +95,13 @@ function measure(system: StartedSystem<Recover>, workload: Workload, ms: number)
   })
 }
 
-function kontiki(delayed: Delayed): System<Recover>['start'] {
+function kontiki(delayed: Delayed, optimistic: boolean): System<Recover>['start'] {
   return async (action) => {
     const group = await Group.start('dist/sqlite-member.js', {}, 3, delayed).catch(explainDriver)
     const recover: Recover = async () => {
       await group.askAll('transaction', recovery)
       const leader = await group.find('leads')
-      return (host, load) => group.ask((leader + host) % 3, 'transaction', load)
+      return (host, load) => group.ask((leader + host) % 3, 'transaction', { ...load, optimistic })
     }
     await group.stopAfter(() => action(recover))
   }
