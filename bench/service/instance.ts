@@ -15,6 +15,7 @@ export function runInstance(
   moreAnswers: Readonly<Record<string, () => unknown>> = {},
 ): void {
   let backend: Backend
+  let taskStartMs = 0
   const failures: Failure[] = []
   const onError = (error: unknown): void => {
     failures.push({ atMs: Date.now(), text: `background: ${error}` })
@@ -22,11 +23,17 @@ export function runInstance(
   answerParent({
     async start() {
       backend = await open()
-      await backend.startBackground(backgroundOf(backend, onError))
+      const background = backgroundOf(backend, onError)
+      const runTask = (): Promise<void> => {
+        taskStartMs = Date.now()
+        return background.runTask()
+      }
+      await backend.startBackground({ ...background, runTask })
     },
     fill: () => fill(backend),
     serve: ({ request }: { request: Request }) => serve(backend, request),
     countUnfinishedJobs: () => backend.countUnfinishedJobs(),
+    lastTaskStartMs: () => taskStartMs,
     takeFailures: () => failures.splice(0),
     ...moreAnswers,
   })

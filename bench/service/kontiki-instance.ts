@@ -21,7 +21,7 @@ import {
 } from './shop.ts'
 import type { KontikiSettings } from './systems.ts'
 
-const { place, directory, library, optimistic } = fromParent<KontikiSettings>()
+const { place, directory, library, optimistic, raft = {} } = fromParent<KontikiSettings>()
 const closing = new AbortController()
 let kontiki: typeof import('kontiki')
 let store: MemberStore
@@ -35,7 +35,7 @@ async function open(): Promise<Backend> {
   kontiki = await load('kontiki')
   const { defineDatabase }: typeof import('@kontiki/sqlite') = await load('sqlite')
   const machines = { db: defineDatabase({ migrations: [schemaWith('INTEGER')] }) }
-  const opened = await kontiki.openStore({ ...place, machines })
+  const opened = await kontiki.openStore({ ...place, raft, machines })
   store = opened
   db = opened.machines.db
   await store.ready({ timeoutMs: 60_000 })

@@ -6,7 +6,7 @@ import { Endurance, eventNames } from './endurance.ts'
 import { recordedReleases, thisClone, unpackRelease } from './releases.ts'
 import { Rounds } from './rounds.ts'
 import { withKontiki, withPeer } from './systems.ts'
-import { inOrderOf, type StartedSystem, type System, withSystems } from './turns.ts'
+import { fixedTimeouts, inOrderOf, type StartedSystem, type System, withSystems } from './turns.ts'
 
 export const about =
   'three instances with sessions, rate limits, SQL and jobs, under requests that arrive at ' +
@@ -53,7 +53,8 @@ function starterOf(name: string, { baseline, delayed }: Settings): System<Group>
   if (name.endsWith('peer')) return (action) => withPeer(delayed, name === 'waiting-peer', action)
   const clone = (name === 'baseline' && baseline) || thisClone
   const library = recordedReleases.includes(name) ? unpackRelease(name) : clone
-  return (action) => withKontiki({ library, optimistic: name === 'optimistic' }, delayed, action)
+  const optimistic = name === 'optimistic'
+  return (action) => withKontiki({ library, optimistic, raft: fixedTimeouts }, delayed, action)
 }
 
 async function measureRounds(

@@ -1,4 +1,5 @@
 /** One step of the service: offers a rate for a time, and judges the result. */
+import { waitFor } from '@kontiki/testing/internal/process'
 import type { Group } from '../load/group.mjs'
 import { closedLoop } from '../load/loops.mjs'
 import { figure } from '../load/table.mjs'
@@ -75,7 +76,12 @@ export async function runStep(service: Service, rate: number, ms: number): Promi
 async function recover({ group, traffic }: Service): Promise<void> {
   const operation = () => traffic.send()
   await Promise.all(instances.map(operation))
+  const answeredMs = Date.now()
   await closedLoop({ inFlight: 16, warmUpMs: 0, measureMs: recoveryMs, operation })
+  // Kontiki reports the runs that the task has missed only when it runs again.
+  await waitFor('the task runs again', async () => {
+    return Math.max(...(await group.askAll<number>('lastTaskStartMs'))) > answeredMs
+  })
   await traffic.waitForJobs()
   await group.askAll('takeFailures')
 }

@@ -18,6 +18,7 @@ export function versionOf(library: string): string {
 export interface KontikiSettings {
   /** The folder of the release. */
   readonly library: string
+  readonly raft?: { readonly adaptiveTimeoutMaxMs?: null }
   readonly optimistic?: boolean
 }
 

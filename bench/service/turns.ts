@@ -6,6 +6,9 @@ import { existsSync } from 'node:fs'
 import { MissingPeer } from '../peers/line-process.mjs'
 import { childrenOf, descendantsOf, hasEnded } from './resources.ts'
 
+/** Kontiki would adapt its election timeouts to the stops, and then elect a leader only slowly. */
+export const fixedTimeouts = { adaptiveTimeoutMaxMs: null }
+
 export interface System<Handle> {
   readonly name: string
   /** Starts the system's processes, runs the action, and ends them. */

@@ -6,14 +6,14 @@ import { answerParent, fromParent } from '../load/group.mjs'
 import { closedLoop } from '../load/loops.mjs'
 import { accountsSchema, nextAccounts, type SqlLoad } from './sql-loads.ts'
 
-const { place, directory } = fromParent()
+const { place, directory, raft = {} } = fromParent<{ raft?: { adaptiveTimeoutMaxMs?: null } }>()
 const text = 'x'.repeat(200)
 let db: DatabaseMember
 
 answerParent({
   async start(): Promise<void> {
     const migrations = ['CREATE TABLE items (id INTEGER PRIMARY KEY, data TEXT)', accountsSchema]
-    db = await openDatabase({ ...place, migrations })
+    db = await openDatabase({ ...place, raft, migrations })
     await db.ready()
   },
 

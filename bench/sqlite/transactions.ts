@@ -8,7 +8,7 @@ import { measurePostgres } from './postgres.ts'
 import { clientOptions, withPostgres } from './postgres-servers.ts'
 import { type Figures, Rounds } from './rounds.js'
 import { accountsSchema, type SqlLoad } from './sql-loads.ts'
-import { inOrderOf, type StartedSystem, type System, withSystems } from './turns.js'
+import { fixedTimeouts, inOrderOf, type StartedSystem, type System, withSystems } from './turns.js'
 
 export const about = 'nine transactions in flight, on many rows and on one row'
 
@@ -97,7 +97,8 @@ function measure(system: StartedSystem<Recover>, workload: Workload, ms: number)
 
 function kontiki(delayed: Delayed, optimistic: boolean): System<Recover>['start'] {
   return async (action) => {
-    const group = await Group.start('dist/sqlite-member.js', {}, 3, delayed).catch(explainDriver)
+    const starting = Group.start('dist/sqlite-member.js', { raft: fixedTimeouts }, 3, delayed)
+    const group = await starting.catch(explainDriver)
     const recover: Recover = async () => {
       await group.askAll('transaction', recovery)
       const leader = await group.find('leads')
