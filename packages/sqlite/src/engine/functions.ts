@@ -36,6 +36,8 @@ export class Functions {
   recursionRowsLeft = 0
   /** The functions that the running statement calls for an index, a CHECK or a generated column. */
   stored: readonly string[] = []
+  /** Set when SQL reads the current time. Whoever needs to know that resets it beforehand. */
+  hasReadTime = false
   /** A connection that still has the built-in functions. */
   readonly #plainConnection: Driver
   readonly #builtInCalls = new Map<string, Prepared>()
@@ -93,6 +95,7 @@ export class Functions {
   }
 
   #now(): string {
+    this.hasReadTime = true
     this.#dateMs ??= Date.now()
     return new Date(this.#dateMs).toISOString().replace('T', ' ').slice(0, 23)
   }

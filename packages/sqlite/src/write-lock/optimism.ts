@@ -15,7 +15,7 @@ const aloneMsMax = 5
 export interface OptimisticStart {
   /** The log index that a copy must have applied before it runs the statements. */
   readonly index: number
-  /** The leader's wall-clock time. */
+  /** The leader's wall-clock time, for SQL that reads the time only at the commit. */
   readonly dateMs: number
   /** Lets the client's next optimistic transaction run its statements. */
   endStatements(): void

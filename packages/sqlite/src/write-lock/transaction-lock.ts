@@ -42,7 +42,7 @@ export type Start = Grant | OptimisticStart
 
 export class TransactionLock {
   readonly ticket: Ticket
-  readonly start: Start
+  readonly start: Pick<Start, 'index' | 'dateMs'>
   /** How many statements the transaction's trials have repeated. */
   replays = 0
   /** Returns for how long the transaction has had no call in progress. */
@@ -52,6 +52,7 @@ export class TransactionLock {
   /** Resolves when the caller has seen the end of the commit; null while no commit is under way. */
   commitSeen: Promise<void> | null = null
   #state: State
+  readonly #optimisticStart: OptimisticStart | null
   #regainedAt = -Infinity
   /** The term of the member's copy when the lock was granted; undefined without a copy. */
   #grantTerm: number | undefined
@@ -73,13 +74,19 @@ export class TransactionLock {
   ) {
     this.ticket = ticket
     this.start = start
-    this.#state = 'endStatements' in start ? 'optimistic' : 'held'
+    this.#optimisticStart = 'endStatements' in start ? start : null
+    this.#state = this.hasBegunOptimistic ? 'optimistic' : 'held'
     this.#link = link
     this.#settings = settings
     this.#waitForLock = waitForLock
     if (this.isHeld) this.#keepRenewing(settings.holdMs)
   }
 
+  get hasBegunOptimistic(): boolean {
+    return this.#optimisticStart !== null
+  }
+
+  /** Whether the transaction has not asked for the lock yet. */
   get isOptimistic(): boolean {
     return this.#state === 'optimistic'
   }
@@ -108,6 +115,8 @@ export class TransactionLock {
 
   /** Waits for the lock on behalf of an optimistic commit, which must not go ahead without it. */
   async takeForCommit(deadline: Deadline): Promise<void> {
+    // An abort can have ended the transaction.
+    if (!this.isOptimistic) return
     await this.#ask(deadline)
     this.#hold()
   }
@@ -115,7 +124,7 @@ export class TransactionLock {
   /** Ends the trial in the member's copy, for the commit or for good. */
   endStatements(): void {
     this.#link.endOwnTrial(this.ticket)
-    if ('endStatements' in this.start) this.start.endStatements()
+    this.#optimisticStart?.endStatements()
   }
 
   /** Records a commit until the turn after its end, in which its caller continues. */
@@ -132,14 +141,14 @@ export class TransactionLock {
 
   /** Releases the lock and ends the trial, which may have run on the leader. */
   leave(hasUsedLeader = true): void {
-    if ('endStatements' in this.start) this.endStatements()
+    if (this.hasBegunOptimistic) this.endStatements()
     if (this.isOptimistic && !hasUsedLeader) this.#enter('left')
     else this.#giveUp('left')
   }
 
   #ask(deadline: Deadline): Promise<Grant> {
     this.#enter('regaining')
-    if ('endStatements' in this.start) this.start.endStatements()
+    this.#optimisticStart?.endStatements()
     return this.#waitForLock(deadline)
   }
 

@@ -187,11 +187,21 @@ test('a long transaction beside steady writes takes the lock, and repeats little
   expect(steps.length).toBeLessThan(400)
 })
 
-test("SQL's time is the leader's", async () => {
-  const { follower } = await openShop()
-  untilTestEnds(vi.spyOn(WriteLockServer.prototype, 'start')).mockReturnValue([0, 86_400_000])
-  const today = await follower.transaction((tx) => tx.get("SELECT date('now') AS day"), optimistic)
-  expect(today).toEqual({ day: '1970-01-02' })
+test.each([
+  "UPDATE products SET views = unixepoch('subsec') WHERE id = 1 RETURNING views AS time",
+  "SELECT unixepoch('subsec') AS time",
+])('the time of %s is not before that of the rows that it sees', async (sql) => {
+  const { follower, other, sleep } = await openShop()
+  let runs = 0
+  const [earlier, later] = await follower.transaction(async (tx) => {
+    if (++runs === 1) {
+      await sleep(50)
+      await other.run("UPDATE products SET views = unixepoch('subsec') WHERE id = 1")
+      await follower.get(pages)
+    }
+    return [await tx.get('SELECT views AS time FROM products WHERE id = 1'), await tx.get(sql)]
+  }, optimistic)
+  expect(later?.time).toBeGreaterThanOrEqual(Number(earlier?.time))
 })
 
 test('a transaction follows the writes that its program has called before it', async () => {
