@@ -57,5 +57,5 @@ function writeApi(): string[] {
 const sourcesOfManual = await writeManual()
 const sourcesOfApi = writeApi()
 writeSources([...sourcesOfManual, ...sourcesOfApi], base)
-cpSync('packages/page/dist/site', join(outputFolder, 'lessons'), { recursive: true })
+cpSync(join('packages/page', 'dist/site'), join(outputFolder, 'lessons'), { recursive: true })
 console.log(`The site is in ${outputFolder}. To read it, run: npm run docs:serve`)

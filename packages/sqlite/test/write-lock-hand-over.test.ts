@@ -99,20 +99,20 @@ test('plain writes get the lock only when the last commit is applied', async () 
   expect(granted.mock.calls).toMatchObject([[{ kind: 'granted' }]])
 })
 
-test('after slow writes, transactions get as much time before the next writes', async () => {
+test('after slow writes, transactions get their time before the next writes', async () => {
   const { runtime, take, commit, write, entries, kinds } = open()
   const answerAll = () => {
     for (const entry of entries.splice(0)) entry.answered?.(true)
   }
   write()
   const waiting = ['a/1', 'b/1', 'c/1'].map((ticket) => take(ticket))
-  await runtime.sleep(60)
+  await runtime.sleep(40)
   answerAll()
   write()
   commit('a/1')
   expect(kinds()).toEqual(['commit', 'hold'])
   answerAll()
-  await runtime.sleep(60)
+  await runtime.sleep(90)
   commit('b/1')
   expect(kinds()).toEqual(['commit', 'write', 'hold'])
   answerAll()

@@ -14,7 +14,7 @@ import { holderText } from './status.ts'
 import { clientName, ticketForEarlyGrant, ticketOfWrites } from './tickets.ts'
 import { type Start, TransactionLock, type WriteLockSettings } from './transaction-lock.ts'
 import { type WaitingWrite, WaitingWrites } from './waiting-writes.ts'
-import { type Way, WriteAttempts, type WriteKind } from './write-attempts.ts'
+import { type Way, WriteAttempts } from './write-attempts.ts'
 
 /** A write with a shorter timeout is urgent: its patience may not last for a phase of each kind. */
 const patientTimeoutMsMin = 1000
@@ -23,7 +23,7 @@ const patientTimeoutMsMin = 1000
 const ownCommitWaitMsMax = 500
 
 export class WriteLockClient {
-  readonly attempts: WriteAttempts = new WriteAttempts()
+  readonly attempts: WriteAttempts
   readonly optimism: Optimism
   readonly #link: LockLink
   readonly #clientName: string
@@ -46,6 +46,7 @@ export class WriteLockClient {
 
   constructor(link: LockLink) {
     this.#link = link
+    this.attempts = new WriteAttempts(link.runtime)
     this.optimism = new Optimism(link)
     this.#clientName = clientName(link.runtime.newId(), link.instance)
   }
@@ -223,11 +224,10 @@ export class WriteLockClient {
   }
 
   /** Decides how to send a write. `isHeld` is the state of the hold flag in its estimate. */
-  wayOf({ number, deadline }: WaitingWrite, isInPieces: boolean, isHeld: boolean): Way {
+  wayOf({ number, deadline }: WaitingWrite, bytes: number, isHeld: boolean): Way {
     if (this.hasWaitingWrites || this.#sharedLock?.isKeptFor(number)) return 'locked'
     const isPatient = deadline.timeoutMs >= patientTimeoutMsMin && deadline.signal === undefined
-    const kind: WriteKind = isInPieces ? 'inPieces' : isPatient ? 'patient' : 'impatient'
-    return this.attempts.wayOf(kind, this.areWritesHeld ?? isHeld)
+    return this.attempts.wayOf({ bytes, isPatient }, this.areWritesHeld ?? isHeld)
   }
 
   /** Waits for the write lock before a trial. If the trial is brief, the write keeps the lock. */

@@ -67,8 +67,7 @@ export class WriteLockQueue {
   readonly #holdTimes = new HoldTimes()
   #writePhaseCount = 0
   #transactionPhaseEndsAt = -Infinity
-  /** The end of the part of that phase that is as long as the writes before it have taken. */
-  #equalPhaseEndsAt = -Infinity
+  #parkedWritesDueAt = -Infinity
   /** A clock that skips this server's pauses, during which no client could renew a lease. */
   #nowMs = 0
   #lastCallAt: number | null = null
@@ -88,13 +87,13 @@ export class WriteLockQueue {
   }
 
   /**
-   * Whether parked writes may enter the log at this change of the holders. They wait while earlier
-   * writes have had more time than the transactions, but never for an exclusive transaction.
+   * Whether parked writes may enter the log at this change of the holders. They wait until the
+   * transactions have had their time, but never for an exclusive transaction.
    */
   get areParkedWritesDue(): boolean {
     if (this.#state.kind !== 'transaction') return !this.areTransactionsWaiting
     const [holder] = this.#holders.values()
-    return holder?.isExclusive !== false || this.#nowMs >= this.#equalPhaseEndsAt
+    return holder?.isExclusive !== false || this.#nowMs >= this.#parkedWritesDueAt
   }
 
   get isReserved(): boolean {
@@ -188,7 +187,7 @@ export class WriteLockQueue {
   /** Records that a transaction has waited for writes that needed no ticket. */
   recordParkedWrites(writesMs: number, atMs: number): void {
     this.#advanceClock(atMs)
-    this.#beginEqualPhase(writesMs)
+    this.#beginTransactionPhase(writesMs, 0)
   }
 
   /** Keeps the write lock free for a client that may have received it from an earlier leader. */
@@ -269,7 +268,9 @@ export class WriteLockQueue {
   #grantToNext(): void {
     const ended = this.#state
     this.#state = { kind: 'free' }
-    if (ended.kind === 'writes') this.#beginTransactionPhase(ended.beganAt, ended.first.length)
+    if (ended.kind === 'writes') {
+      this.#beginTransactionPhase(this.#nowMs - ended.beganAt, ended.first.length)
+    }
     for (const waiter of this.#waitingWrites.values()) {
       if (this.#isSilent(waiter)) this.#waitingWrites.delete(waiter.ticket)
     }
@@ -282,18 +283,17 @@ export class WriteLockQueue {
     else if (hasWrites) this.#beginWritePhase()
   }
 
-  #beginTransactionPhase(writesBeganAt: number, writerCount: number): void {
-    const factor = writerCount > 1 ? transactionPhaseFactor : loneWriterFactor
-    const writesMs = this.#nowMs - writesBeganAt
-    const shareMs = Math.min(factor * writesMs, transactionPhaseMsMax)
-    this.#transactionPhaseEndsAt = this.#nowMs + shareMs
-    this.#beginEqualPhase(writesMs)
-  }
-
-  #beginEqualPhase(writesMs: number): void {
+  /** Gives the transactions their time after writes. `writerCount` is 0 after parked writes. */
+  #beginTransactionPhase(writesMs: number, writerCount: number): void {
+    const equalMs = Math.min(writesMs, equalPhaseMsMax)
+    const endOf = (factor: number): number =>
+      this.#nowMs + Math.max(Math.min(factor * writesMs, transactionPhaseMsMax), equalMs)
     this.lastWritesMs = writesMs
-    this.#equalPhaseEndsAt = this.#nowMs + Math.min(writesMs, equalPhaseMsMax)
-    this.#transactionPhaseEndsAt = Math.max(this.#transactionPhaseEndsAt, this.#equalPhaseEndsAt)
+    this.#transactionPhaseEndsAt = endOf(
+      writerCount > 1 ? transactionPhaseFactor : loneWriterFactor,
+    )
+    // After a phase, the usual factor would keep parked writes until their refusal: another phase.
+    this.#parkedWritesDueAt = endOf(writerCount > 0 ? 1 : loneWriterFactor)
   }
 
   #beginWritePhase(): void {

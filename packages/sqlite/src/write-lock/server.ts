@@ -112,8 +112,8 @@ export class WriteLockServer {
   }
 
   /**
-   * Passes the write lock on when this copy has applied the commit of a disturbed turn, without
-   * waiting for the `leave`. The next grant names this copy's index, so its holder sees the commit.
+   * Passes the write lock on when this copy has applied the commit of a disturbed or long turn,
+   * without waiting for the `leave`. The next grant names this copy's index, and so that commit.
    */
   releaseAtCommit(command: Uint8Array, result: Uint8Array): void {
     // Writes restore the hold flag only for a waiting transaction, so let the holder ask first.
@@ -159,10 +159,12 @@ export class WriteLockServer {
   }
 
   /** Whether a command is the holder's commit, and the holder will need no second attempt. */
-  #endsTurn(command: Uint8Array, { holder, isDisturbed }: Turn): boolean {
+  #endsTurn(command: Uint8Array, { holder, isDisturbed, isLong }: Turn): boolean {
     const { areWritesWaiting, areTransactionsWaiting } = this.#queue
+    // The commit of a long turn can be slow too, and writes must not enter the log behind it.
+    if (isDisturbed || isLong) return false
     // As in `releaseAtCommit`, the holder may ask again before a phase of writes begins.
-    if (isDisturbed || (areWritesWaiting && !areTransactionsWaiting)) return false
+    if (areWritesWaiting && !areTransactionsWaiting) return false
     return ticketOfCommit(command) === holder.ticket
   }
 

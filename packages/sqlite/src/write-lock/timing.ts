@@ -15,5 +15,11 @@ export const renewEveryMs = 250
  */
 export const parkMsMax = 100
 
+/**
+ * While a client sees the hold flag, it uses its pass only this soon after the leader has accepted
+ * it. Later, a slow entry may be under way, behind which even a refusal would come too late.
+ */
+export const passFreshMs = 200
+
 /** How long a new leader waits for the client that got the write lock from its predecessor. */
 export const reservationMs: number = 2 * askEveryMs

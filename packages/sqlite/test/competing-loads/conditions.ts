@@ -19,7 +19,7 @@ export function pickFollower({ cluster, instances }: Service): Follower & { othe
 }
 
 /** Makes a method of the members' databases wait for the promise that `delay` returns, if any. */
-function delayFiles<Method extends 'apply' | 'restore'>(
+export function delayFiles<Method extends 'apply' | 'restore'>(
   method: Method,
   delay: (id: string, input: Parameters<DatabaseFile[Method]>[0]) => Promise<void> | null,
 ): void {

@@ -1,7 +1,12 @@
 /** The leader parks writes, and passes the lock on with a commit. A hop takes 2 ms here. */
-import { beforeAll, expect, test } from 'vitest'
+import { beforeAll, expect, test, vi } from 'vitest'
 import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
-import type { Database } from '../../src/index.ts'
+import { WriteTrial } from '../../src/client/write-trial.ts'
+import { Writer } from '../../src/client/writer.ts'
+import { encode } from '../../src/engine/values.ts'
+import type { Database, InteractiveTransaction } from '../../src/index.ts'
+import { untilTestEnds } from '../transactions/simulated.ts'
+import { delayFiles } from './conditions.ts'
 import { checkOut, insert, type Members, openMembers, pages } from './members.ts'
 
 beforeAll(provideDriver, 900_000)
@@ -19,6 +24,19 @@ async function insertInOrder(members: Members, db: Database, isOver: () => boole
   }
   const ids = (await Promise.all(running)).map(({ lastInsertRowid }) => Number(lastInsertRowid))
   expect(ids).toEqual(ids.toSorted((a, b) => a - b))
+}
+
+/** Sends a second migration through the writer of an open database. */
+async function migrateSlowly(db: Database, script: string, trial: () => Promise<void>) {
+  const { mock } = untilTestEnds(vi.spyOn(Writer.prototype, 'write'))
+  const first = db.run('DELETE FROM orders')
+  const writer = mock.contexts[0] as Writer
+  await first
+  untilTestEnds(vi.spyOn(WriteTrial.prototype, 'run')).mockImplementation(() =>
+    trial().then(() => null),
+  )
+  const command = ['migrate', 2, script] as const
+  await writer.write(command, encode(command), { timeoutMs: Infinity })
 }
 
 test('a write that meets a short transaction ends together with its commit', async () => {
@@ -73,6 +91,37 @@ test('a write that gives up behind a transaction is not applied', async () => {
   expect(await other.get(pages)).toEqual({ pages: null })
 })
 
+test.each(['a transaction', 'a migration'])(
+  'writes that time out behind the slow entry of %s are not applied',
+  async (kind) => {
+    const { follower, other, leader, sleep } = await openMembers()
+    const slowSql = "INSERT INTO orders (stock) SELECT 'slow' FROM visits AS a, visits AS b"
+    delayFiles('apply', (_, { commands }) =>
+      Buffer.from(commands[0]?.command ?? []).includes('slow') ? sleep(3000) : null,
+    )
+    const write = (db: Database) =>
+      db.run(insert, ['x'], { timeoutMs: 1000 }).then(
+        () => 'applied',
+        ({ outcome }) => outcome,
+      )
+    const slowTrial = (tx: InteractiveTransaction) => tx.exec(slowSql).then(() => sleep(400))
+    const slow =
+      kind === 'a migration'
+        ? migrateSlowly(follower, slowSql, () => sleep(400))
+        : follower.transaction(slowTrial, { exclusive: true })
+    const outcomes = []
+    for (let i = 0; i < 50; i++) {
+      outcomes.push(write(other), ...(i >= 40 ? [write(leader)] : []))
+      await sleep(20)
+    }
+    const ended = await Promise.all(outcomes)
+    await slow
+    const applied = ended.filter((outcome) => outcome === 'applied').length
+    expect(new Set(ended)).toEqual(new Set(['applied', 'notApplied']))
+    expect(await other.get('SELECT count(*) AS n FROM visits')).toEqual({ n: applied })
+  },
+)
+
 test('a write with a short timeout is not held up by a parked write of its program', async () => {
   const { follower, other, sleep } = await openMembers()
   await using _ = await follower.begin()
@@ -102,11 +151,14 @@ test('a holder that writes have overtaken keeps the lock for its second commit',
   expect(await next).toEqual({ pages: 'ahead,holder' })
 })
 
-test("a burst of writes does not keep its own program's commit from the leader", async () => {
+test.each([
+  [500, 5],
+  [3, 200_000],
+])("%d writes of %d bytes do not hold up their own program's commit", async (count, bytes) => {
   const { follower, timeOf } = await openMembers()
   const tx = await follower.begin()
   await tx.get(`${insert} RETURNING id`, ['holder'])
-  const burst = Array.from({ length: 500 }, () => follower.run(insert, ['burst']))
+  const burst = Array.from({ length: count }, () => follower.run(insert, ['x'.repeat(bytes)]))
   expect(await timeOf(tx.commit())).toBeLessThan(3 * roundTripMs)
   const ids = (await Promise.all(burst)).map(({ lastInsertRowid }) => lastInsertRowid)
   expect(ids).toEqual(ids.map((_, i) => i + 2))
