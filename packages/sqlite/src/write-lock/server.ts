@@ -37,6 +37,9 @@ interface LockHost {
   log(): OwnLog | null
 }
 
+/** Writes that take this long, with their round trip, are worth a delay of the hand-over. */
+const slowWritesMs = 25
+
 export class WriteLockServer {
   readonly #host: LockHost
   readonly #queue = new WriteLockQueue()
@@ -160,11 +163,12 @@ export class WriteLockServer {
 
   /** Whether a command is the holder's commit, and the holder will need no second attempt. */
   #endsTurn(command: Uint8Array, { holder, isDisturbed, isLong }: Turn): boolean {
-    const { areWritesWaiting, areTransactionsWaiting } = this.#queue
+    const { areWritesWaiting, areTransactionsWaiting, lastWritesMs } = this.#queue
     // The commit of a long turn can be slow too, and writes must not enter the log behind it.
     if (isDisturbed || isLong) return false
-    // As in `releaseAtCommit`, the holder may ask again before a phase of writes begins.
-    if (areWritesWaiting && !areTransactionsWaiting) return false
+    // As in `releaseAtCommit`, let the last holders ask again before such writes get their turn.
+    const areWritesCostly = areWritesWaiting || lastWritesMs >= slowWritesMs
+    if (areWritesCostly && !areTransactionsWaiting) return false
     return ticketOfCommit(command) === holder.ticket
   }
 

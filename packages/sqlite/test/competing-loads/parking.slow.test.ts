@@ -195,6 +195,26 @@ test('writes keep their order when a transaction ends just after their refusal',
   await writing
 })
 
+test('a loop of slow writes leaves most of the time to loops of transactions', async () => {
+  const { leader, follower, other, sleep, now } = await openMembers()
+  delayFiles('apply', (_, { commands }) =>
+    commands.some(({ command }) => Buffer.from(command).includes('slow')) ? sleep(60) : null,
+  )
+  const endsAt = now() + 1000
+  const count = async (call: () => Promise<unknown>) => {
+    let calls = 0
+    for (; now() < endsAt; calls++) await call()
+    return calls
+  }
+  const [writes, ...transactions] = await Promise.all([
+    count(() => other.run(insert, ['slow'])),
+    count(() => checkOut(leader)),
+    count(() => checkOut(follower)),
+  ])
+  expect(writes).toBeGreaterThan(4)
+  expect(Math.min(...transactions)).toBeGreaterThan(2 * writes)
+})
+
 test('no transaction has a conflict while the leadership changes hands', async () => {
   const { all, cluster, world, random, sleep } = await openMembers()
   let isOver = false
