@@ -215,6 +215,18 @@ test('a loop of slow writes leaves most of the time to loops of transactions', a
   expect(Math.min(...transactions)).toBeGreaterThan(2 * writes)
 })
 
+test('after a change of the leader, a write finds the table of the write before it', async () => {
+  const { follower, other, cluster, world } = await openMembers()
+  await other.run(insert, ['clears the flag'])
+  const last = cluster.leader
+  world.server(last as string)?.running?.host.member.replica?.handOver(() => {})
+  await cluster.until(() => ![null, last].includes(cluster.leader))
+  await follower.get(pages)
+  const statements = ['CREATE TABLE n (x)', 'CREATE INDEX xs ON n (x)', 'INSERT INTO n VALUES (1)']
+  await Promise.all(statements.map((sql) => follower.run(sql)))
+  expect(await follower.get('SELECT x FROM n')).toEqual({ x: 1 })
+})
+
 test('no transaction has a conflict while the leadership changes hands', async () => {
   const { all, cluster, world, random, sleep } = await openMembers()
   let isOver = false
