@@ -20,6 +20,7 @@ export async function sendCommit(
   }
   lock.endStatements()
   if (!lock.isOptimistic) return await send(command)
+  await lock.yieldToOwnHolder()
   const parkable = encodeParkable({ pass: '', mayWait: true, command })
   try {
     if (parkable.length <= pieceBytes) return await send(parkable)

@@ -146,10 +146,13 @@ export class WriteLockClient {
   }
 
   #newLock(request: TakeRequest, start: Start, settings: WriteLockSettings): TransactionLock {
-    const lock = new TransactionLock(this.#link, request.ticket, start, settings, async (time) => {
-      const grant = await this.#acquire(request, time)
-      this.#lock = lock
-      return grant
+    const lock: TransactionLock = new TransactionLock(this.#link, request.ticket, start, settings, {
+      waitForLock: async (deadline) => {
+        const grant = await this.#acquire(request, deadline)
+        this.#lock = lock
+        return grant
+      },
+      lastLock: () => this.#lock,
     })
     return lock
   }

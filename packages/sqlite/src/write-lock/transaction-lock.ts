@@ -1,12 +1,12 @@
 /** The write lock of one transaction or migration, and the renewal of its lease. */
 import { assert } from 'kontiki/internal/base/assert.js'
-import type { Deadline } from 'kontiki/internal/library'
+import { type Deadline, waitAtMost } from 'kontiki/internal/library'
 import type { Ticket } from '../engine/requests.ts'
 import { repeat } from '../engine/runtime.ts'
 import type { Grant, KeepAnswer } from './answers.ts'
 import { type LockLink, nextTurn } from './link.ts'
 import type { OptimisticStart } from './optimism.ts'
-import { leaseMs, renewEveryMs } from './timing.ts'
+import { leaseMs, parkMsMax, renewEveryMs } from './timing.ts'
 
 export interface WriteLockSettings {
   /** The name of an exclusive transaction; otherwise ''. */
@@ -40,6 +40,13 @@ const optimisticReplaysMax = 100
 
 export type Start = Grant | OptimisticStart
 
+interface LockClient {
+  /** Resolves when the ticket has the write lock. */
+  waitForLock(deadline: Deadline): Promise<Grant>
+  /** Returns the last lock that was granted to a transaction of this client. */
+  lastLock(): TransactionLock | null
+}
+
 export class TransactionLock {
   readonly ticket: Ticket
   readonly start: Pick<Start, 'index' | 'dateMs'>
@@ -53,6 +60,8 @@ export class TransactionLock {
   commitSeen: Promise<void> | null = null
   #state: State
   readonly #optimisticStart: OptimisticStart | null
+  /** Resolves when the holder sends its commit, or loses the lock; otherwise null. */
+  #turnEnded: Promise<void> | null = null
   #regainedAt = -Infinity
   /** The term of the member's copy when the lock was granted; undefined without a copy. */
   #grantTerm: number | undefined
@@ -60,17 +69,17 @@ export class TransactionLock {
   #hasPassedOn = false
   readonly #link: LockLink
   readonly #settings: WriteLockSettings
-  readonly #waitForLock: (deadline: Deadline) => Promise<Grant>
+  readonly #client: LockClient
+  #endTurn = (): void => {}
   #stopRenewing = (): void => {}
   #renewal: Promise<void> | null = null
 
-  /** `waitForLock` waits until the ticket has the write lock. */
   constructor(
     link: LockLink,
     ticket: Ticket,
     start: Start,
     settings: WriteLockSettings,
-    waitForLock: (deadline: Deadline) => Promise<Grant>,
+    client: LockClient,
   ) {
     this.ticket = ticket
     this.start = start
@@ -78,7 +87,7 @@ export class TransactionLock {
     this.#state = this.hasBegunOptimistic ? 'optimistic' : 'held'
     this.#link = link
     this.#settings = settings
-    this.#waitForLock = waitForLock
+    this.#client = client
     if (this.isHeld) this.#keepRenewing(settings.holdMs)
   }
 
@@ -113,6 +122,13 @@ export class TransactionLock {
     return grant?.index ?? 0
   }
 
+  /** Lets a holder of this client commit first: many parked commits would keep it from the leader. */
+  async yieldToOwnHolder(): Promise<void> {
+    const holder = this.#client.lastLock()
+    const turnEnded = holder && holder.#turnEnded
+    if (turnEnded) await waitAtMost(this.#link.runtime, parkMsMax, turnEnded)
+  }
+
   /** Waits for the lock on behalf of an optimistic commit, which must not go ahead without it. */
   async takeForCommit(deadline: Deadline): Promise<void> {
     // An abort can have ended the transaction.
@@ -123,6 +139,7 @@ export class TransactionLock {
 
   /** Ends the trial in the member's copy, for the commit or for good. */
   endStatements(): void {
+    this.#endTurn()
     this.#link.endOwnTrial(this.ticket)
     this.#optimisticStart?.endStatements()
   }
@@ -149,7 +166,7 @@ export class TransactionLock {
   #ask(deadline: Deadline): Promise<Grant> {
     this.#enter('regaining')
     this.#optimisticStart?.endStatements()
-    return this.#waitForLock(deadline)
+    return this.#client.waitForLock(deadline)
   }
 
   #hold(): void {
@@ -184,6 +201,7 @@ export class TransactionLock {
     const claim = this.#claim
     this.#enter(next)
     this.#stopRenewing()
+    this.#endTurn()
     this.#release(claim)
   }
 
@@ -196,6 +214,12 @@ export class TransactionLock {
 
   #keepRenewing(holdMs: number): void {
     this.#grantTerm = this.#term()
+    this.#turnEnded = new Promise((resolve) => {
+      this.#endTurn = () => {
+        this.#turnEnded = null
+        resolve()
+      }
+    })
     const renewed = (): void => {
       this.#renewal = null
     }

@@ -110,6 +110,17 @@ test('a commit that gets no lock in time is not applied, and leaves the queue', 
   expect(await other.get(pages)).toEqual({ pages: 'checkout' })
 })
 
+test("many commits do not hold up that of their own program's holder", async () => {
+  const { follower, sleep, timeOf } = await openShop()
+  const tx = await follower.begin()
+  await tx.exec(insert, ['holder'])
+  const add = () => follower.transaction((one) => one.exec(insert, ['optimistic']), optimistic)
+  const added = Promise.all(Array.from({ length: 100 }, add))
+  await sleep(20)
+  expect(await timeOf(tx.commit())).toBeLessThan(20)
+  await added
+})
+
 test('a commit in pieces takes the lock', async () => {
   const { follower, other, sleep } = await openShop()
   let holding: Promise<void> | undefined
