@@ -1,10 +1,11 @@
 /** Connects the client's side of the write lock to the route of a database. */
 import { KontikiError, type OperationSettings } from 'kontiki'
+import { withoutRequestSpans } from 'kontiki/internal/library'
 import type { Ticket } from '../engine/requests.ts'
 import { decodeResponse, encode } from '../engine/values.ts'
 import type { LockLink } from '../write-lock/link.ts'
 import type { CopyLag } from './copy-lag.ts'
-import { ask, type Route, startDeadline } from './route.ts'
+import { ask, latestIndex, type Route, startDeadline } from './route.ts'
 
 export function lockLinkOf(route: Route, copyLag: CopyLag): LockLink {
   return {
@@ -13,6 +14,7 @@ export function lockLinkOf(route: Route, copyLag: CopyLag): LockLink {
     openTickets: route.openTickets,
     startDeadline: (settings) => startDeadline(route, settings),
     ask: (request, limits) => ask(route, request, limits),
+    latestIndex: (limits) => withoutRequestSpans(() => latestIndex(route, limits)),
     holdWrites: (limits) => holdWrites(route, limits),
     release: (ticket, claim) => releaseWriteLock(route, ticket, claim),
     endOwnTrial: (ticket) => {

@@ -26,11 +26,7 @@ export async function beginWithoutLockIfUseful(
   deadline: Deadline,
   settings: WriteLockSettings,
 ): Promise<TransactionLock> {
-  const begun = await lockClient.beginOptimistic(deadline, settings).catch((error) => {
-    // A leader of an earlier release could not make the commit wait for the holder of the lock.
-    if (isUnknownToServer(error)) return null
-    throw error
-  })
+  const begun = await lockClient.beginOptimistic(deadline, settings)
   return begun ?? (await takeLockWhenActive(lockClient, deadline, settings))
 }
 

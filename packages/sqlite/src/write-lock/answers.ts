@@ -32,9 +32,6 @@ export type TakeAnswer = Grant | Wait | { readonly kind: 'notLeader' }
 /** The answer to `keep`. `notHeld`: the ticket has the lock, but a write cleared the hold flag. */
 export type KeepAnswer = 'notLeader' | 'notHeld' | null
 
-/** The answer to `start`: the leader's index and time; null if the client should take the lock. */
-export type StartAnswer = readonly [index: number, dateMs: number] | null
-
 type PackedGrant = readonly [
   index: number,
   dateMs: number,

@@ -24,7 +24,7 @@ const ownCommitWaitMsMax = 500
 
 export class WriteLockClient {
   readonly attempts: WriteAttempts
-  readonly optimism: Optimism
+  readonly #optimism: Optimism
   readonly #link: LockLink
   readonly #clientName: string
   #ticketCount = 0
@@ -47,7 +47,7 @@ export class WriteLockClient {
   constructor(link: LockLink) {
     this.#link = link
     this.attempts = new WriteAttempts(link.runtime)
-    this.optimism = new Optimism(link)
+    this.#optimism = new Optimism(link)
     this.#clientName = clientName(link.runtime.newId(), link.instance)
   }
 
@@ -132,11 +132,11 @@ export class WriteLockClient {
     deadline: Deadline,
     settings: WriteLockSettings,
   ): Promise<TransactionLock | null> {
-    if (settings.claim !== '' || !this.optimism.shouldTry()) return null
+    if (settings.claim !== '' || !this.#link.ownCopy()?.allowsOptimism()) return null
     const request = this.#newRequestOfTransaction(settings)
     await this.#waitForEarlierWrites(deadline)
     // Only the leader's queue can put a transaction behind the writes that wait for the lock.
-    const start = this.hasWaitingWrites ? null : await this.optimism.start(deadline)
+    const start = this.hasWaitingWrites ? null : await this.#optimism.start(deadline)
     return start && this.#newLock(request, start, settings)
   }
 

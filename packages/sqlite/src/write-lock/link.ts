@@ -13,6 +13,8 @@ export interface LockLink {
   startDeadline(settings: OperationSettings): Deadline
   /** Sends a request to the leader, and resolves with its packed answer. */
   ask(request: LockRequest, limits: OperationSettings): Promise<unknown>
+  /** Asks for the log index that covers all completed writes. */
+  latestIndex(limits: OperationSettings): Promise<number>
   /** Proposes the hold flag, which makes plain writes wait. Resolves with its log index. */
   holdWrites(limits: OperationSettings): Promise<number>
   /** Releases the lock or stops waiting for it, and ends the ticket's trial. */
@@ -31,6 +33,8 @@ export interface CopyView {
   /** Whether the copy has the hold flag. Throws while its file is being repaired. */
   isHeld(): boolean
   term(): number
+  /** Whether an optimistic transaction may run its trial in the copy now. */
+  allowsOptimism(): boolean
 }
 
 /** Resolves in the next turn of the event loop, when the calls of this turn have been sent. */

@@ -14,7 +14,6 @@ import {
   type KeepAnswer,
   type PackedTakeAnswer,
   packTakeAnswer,
-  type StartAnswer,
   type TakeAnswer,
 } from './answers.ts'
 import { type Arrival, Parking } from './parking.ts'
@@ -79,13 +78,6 @@ export class WriteLockServer {
     const mayWait = isHolder || !isNew || (!isWrite && queue.claim === '')
     if (!this.#mayBegin(ticket) && mayWait) await this.#waitForGrant(ticket)
     return packTakeAnswer(this.#answerTake(ticket, claim ?? ''), hasClaim)
-  }
-
-  /** Lets an optimistic transaction begin, unless its commit would have to wait for the lock. */
-  start(): StartAnswer {
-    const host = this.#host
-    const mayPark = host.isLeader() && host.log() !== null && !this.#queue.isReserved
-    return mayPark && !this.#turn?.isLong ? [host.index(), host.runtime.wallClock()] : null
   }
 
   keep(ticket: Ticket, claim: string | undefined): KeepAnswer {

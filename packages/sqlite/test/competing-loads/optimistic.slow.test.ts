@@ -1,16 +1,13 @@
 /** `db.transaction` with `optimistic`, on three members. A hop takes 2 ms here. */
 import { beforeAll, expect, test, vi } from 'vitest'
 import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
-import { SqlError } from '../../src/engine/errors.ts'
 import { Trial } from '../../src/engine/trial.ts'
-import { malformedMessage } from '../../src/engine/values.ts'
 import type {
   Database,
   InteractiveTransaction,
   TransactionCallbackSettings,
 } from '../../src/index.ts'
 import { DatabaseFile } from '../../src/member/database-file.ts'
-import { WriteLockServer } from '../../src/write-lock/server.ts'
 import { untilTestEnds } from '../transactions/simulated.ts'
 import { checkOut, insert, type Members, openMembers, pages } from './members.ts'
 
@@ -225,13 +222,37 @@ test('a transaction follows the writes that its program has called before it', a
   await Promise.all([holding, written])
 })
 
-test('a leader that does not know the request makes the transaction take the lock', async () => {
-  const { follower } = await openShop()
-  untilTestEnds(vi.spyOn(WriteLockServer.prototype, 'start')).mockImplementation(() => {
-    throw new SqlError('BAD_INPUT', malformedMessage)
+test('slow callbacks keep running at the same time after a holder and conflicts', async () => {
+  const { all, follower, other, sleep, timeOf } = await openShop()
+  const book = (db: Database, id: number) =>
+    db.transaction((tx) => restock(tx, id).then(() => sleep(200)), optimistic)
+  const hot = () => follower.transaction((tx) => restock(tx, 1), optimistic)
+  await Promise.all([hot(), hot(), hot(), hot(), hot(), book(follower, 1), book(follower, 1)])
+  const holding = checkOut(other, () => sleep(300))
+  const times = []
+  for (let i = 0; i < 30; i++) {
+    times.push(timeOf(book(all[i % 3] as Database, 2 + (i % 8))))
+    await sleep(50)
+  }
+  await holding
+  expect(Math.max(...(await Promise.all(times)).slice(-10))).toBeLessThan(250)
+})
+
+test('a stream of them does not make a long transaction repeat its statements', async () => {
+  const { follower, sleep } = await openShop()
+  const { mock } = untilTestEnds(vi.spyOn(Trial.prototype, 'run'))
+  const readers: Promise<unknown>[] = []
+  await follower.transaction(async (tx) => {
+    for (let i = 0; i < 200; i++) {
+      await tx.exec(insert, ['long'])
+      if (i < 110) continue
+      readers.push(follower.transaction((one) => one.get(stockOf, [1]), optimistic))
+      await sleep(5)
+    }
   })
-  await follower.transaction((tx) => restock(tx, 1), optimistic)
-  expect(await follower.get(stockOf, [1])).toEqual({ stock: 1 })
+  await Promise.all(readers)
+  const steps = mock.calls.flatMap(([request]) => (request.kind === 'step' ? request.replayed : []))
+  expect(steps.length).toBeLessThan(400)
 })
 
 test('the setting must be a boolean', async () => {
