@@ -1,16 +1,19 @@
-/** What the status of a store tells its users about a database. */
+/** What the users of a store can learn about a database's write lock, and do with it. */
 import { connectStore, openClient } from 'kontiki'
 import type { AccessChange } from 'kontiki/internal/store'
-import { openStoreMember } from 'kontiki/internal/store-api'
-import { beforeAll, expect, onTestFinished, test } from 'vitest'
+import { openStoreMember, withMachines } from 'kontiki/internal/store-api'
+import { beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { provideDriver } from '../../../scripts/sqlite/driver.ts'
 import { waitFor } from '../../../test/harness/waiting.ts'
 import { defineDatabase } from '../src/index.ts'
+import { WriteLockServer } from '../src/write-lock/server.ts'
 
 beforeAll(async () => void (await provideDriver()), 900_000)
 
-test('only a user that may read the database sees the name of a transaction', async () => {
-  const machines = { db: defineDatabase({ migrations: ['CREATE TABLE t (x)'] }) }
+const machines = { db: defineDatabase({ migrations: ['CREATE TABLE t (x)'] }) }
+
+/** Opens a store in which `ada` may read the database, and `eve` may do nothing. */
+async function openWithUsers() {
   const place = {
     id: 'a',
     servers: { a: '127.0.0.1:0' },
@@ -19,6 +22,7 @@ test('only a user that may read the database sees the name of a transaction', as
   } as const
   const member = await openStoreMember({ ...place, machines })
   onTestFinished(() => member.close())
+  withMachines({}, member.bytes, machines, 60_000, member)
   const passwordHash = await member.guard.passwords.hash('secret')
   const keys = { kind: 'key', key: Buffer.from('machines/db') } as const
   const changes: AccessChange[] = [
@@ -31,9 +35,13 @@ test('only a user that may read the database sees the name of a transaction', as
   ]
   await waitFor('access control', () => member.machine.features.has('access'))
   for (const change of changes) await member.propose({ kind: 'access', change })
-  const settingsOf = (user: string) => {
+  return (user: string) => {
     return { servers: member.server.address, login: { user, password: 'secret' } }
   }
+}
+
+test('only a user that may read the database sees the name of a transaction', async () => {
+  const settingsOf = await openWithUsers()
   await using root = connectStore({ ...settingsOf('root'), machines, timeoutMs: 60_000 })
   await using tx = await root.machines.db.begin({ exclusive: 'the merger' })
   await tx.run('INSERT INTO t VALUES (1)')
@@ -47,11 +55,19 @@ test('only a user that may read the database sees the name of a transaction', as
     'the merger',
     'an exclusive transaction',
   ])
-  // The leader's own hold flag needs no login, and the client proposes none.
-  await tx.commit()
+})
+
+test("the leader sets the hold flag for a writer's transaction, and not for a reader's", async () => {
+  const settingsOf = await openWithUsers()
+  await using root = connectStore({ ...settingsOf('root'), machines, timeoutMs: 60_000 })
+  await using ada = connectStore({ ...settingsOf('ada'), machines, timeoutMs: 60_000 })
   const { db } = root.machines
-  await db.run('INSERT INTO t VALUES (2)')
-  const before = member.server.status().lastLogIndex
+  await db.run('INSERT INTO t VALUES (1)')
+  const refused = ada.machines.db.begin({ exclusive: true })
+  await expect(refused).rejects.toMatchObject({ code: 'permissionDenied' })
+  const takes = vi.spyOn(WriteLockServer.prototype, 'take')
+  onTestFinished(() => takes.mockRestore())
   await db.transaction(() => {})
-  expect(member.server.status().lastLogIndex).toBe(before + 1)
+  // A client that has to set the flag itself asks twice.
+  expect(takes).toHaveBeenCalledOnce()
 })

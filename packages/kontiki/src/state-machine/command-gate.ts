@@ -37,4 +37,6 @@ export interface OwnLog {
 export interface LogAccess {
   gate: CommandGate | null
   log: OwnLog | null
+  /** Marks the query of a user who may not write, and so must not cause a command of the server. */
+  markReader: ((query: Uint8Array) => Uint8Array) | null
 }

@@ -50,6 +50,8 @@ export function machinePrefix(name: string): Uint8Array {
 
 /** A request for an additional state machine that is active. */
 interface RoutedRequest {
+  readonly by: Principal
+  readonly name: string
   readonly machine: Runner
   readonly request: Uint8Array
   /** The bytes before the state machine's result, or the whole result if `isDenied`. */
@@ -109,7 +111,10 @@ export class StoreRouter extends Runner {
     const routed = this.#route(bytes, 'query')
     if (routed === null) return this.#store.answering(bytes, bytesMax)
     const { machine, request, head, isDenied } = routed
-    const answering = isDenied ? null : machine.answering(request, bytesMax)
+    const mark = machine instanceof DiskRunner ? machine.logAccess.markReader : null
+    const isReader = mark && this.#refusalOf(routed.by, routed.name, 'command') !== null
+    const query = isReader ? mark(request) : request
+    const answering = isDenied ? null : machine.answering(query, bytesMax)
     if (typeof answering !== 'function') return withResultPrefix(head, answering)
     return (done) => {
       answering((ended) => {
@@ -255,7 +260,7 @@ export class StoreRouter extends Runner {
     const code = this.#refusalOf(by, name, use)
     const sender = use === 'command' ? bytes.subarray(0, bytes.length - rest.length) : noBytes
     const end = code === null ? machineMarkBytes : encodeStoreResult({ kind: 'error', code })
-    return { machine, request, head: concatBytes([sender, end]), isDenied: code !== null }
+    return { by, name, machine, request, head: concatBytes([sender, end]), isDenied: code !== null }
   }
 }
 

@@ -40,9 +40,10 @@ type State =
   /** The phase began with the tickets `first`. */
   | { readonly kind: 'writes'; readonly beganAt: number; readonly first: readonly Ticket[] }
 
-interface Holder extends DecodedTicket {
-  /** Undefined for a ticket that has received the lock from an earlier leader. */
+export interface Holder extends DecodedTicket {
+  /** These two are undefined for a ticket that has received the lock from an earlier leader. */
   readonly isExclusive?: boolean
+  readonly isReader?: boolean
   readonly grantedAt: number
   expiresAt: number
 }
@@ -52,6 +53,8 @@ interface Waiter extends DecodedTicket {
   /** How many phases of writes had begun when the ticket arrived. */
   readonly writePhasesBefore: number
   readonly isExclusive: boolean
+  /** Whether the user may only read the database. */
+  readonly isReader: boolean
   /** The time of the client's last request. */
   askedAt: number
 }
@@ -82,7 +85,7 @@ export class WriteLockQueue {
   }
 
   /** The transaction that has the write lock; otherwise null. */
-  get transaction(): DecodedTicket | null {
+  get transaction(): Holder | null {
     return this.#state.kind === 'transaction' ? (this.#holders.values().next().value ?? null) : null
   }
 
@@ -143,7 +146,11 @@ export class WriteLockQueue {
   /**
    * Adds a ticket to the queue, or renews its place. Returns true if the ticket has the write lock.
    */
-  take({ ticket, isWrite, claim }: Omit<TakeRequest, 'kind'>, atMs: number): boolean {
+  take(
+    { ticket, isWrite, claim }: Omit<TakeRequest, 'kind'>,
+    atMs: number,
+    isReader = false,
+  ): boolean {
     this.keep(ticket, atMs)
     if (this.isHolder(ticket)) return true
     this.#endExpiredLeases()
@@ -155,6 +162,7 @@ export class WriteLockQueue {
         arrivedAt: this.#nowMs,
         writePhasesBefore: this.#writePhaseCount,
         isExclusive: Boolean(claim),
+        isReader,
         askedAt: this.#nowMs,
       })
     } else known.askedAt = this.#nowMs

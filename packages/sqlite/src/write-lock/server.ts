@@ -65,14 +65,16 @@ export class WriteLockServer {
     return statsOf(this.#queue.state(this.#now()))
   }
 
-  async take({ ticket, isWrite, claim }: TakeRequest): Promise<PackedTakeAnswer> {
+  async take({ ticket, isWrite, claim }: TakeRequest, isReader = false): Promise<PackedTakeAnswer> {
     const hasClaim = claim !== undefined
     if (!this.#host.isLeader()) return packTakeAnswer({ kind: 'notLeader' }, hasClaim)
     const queue = this.#queue
     // Every transaction sets the hold flag. If it is clear, no earlier leader's lock is still held.
     if (!this.#host.isHeld()) queue.endReservation(this.#now())
+    // If the holder's flag was refused, its own would be cleared by the writes that go through.
+    if (this.#turn?.holder.ticket === ticket) this.#appendFlagIfNeeded(this.#turn)
     const isNew = !queue.isWaiting(ticket)
-    const isHolder = queue.take({ ticket, isWrite, claim }, this.#now())
+    const isHolder = queue.take({ ticket, isWrite, claim }, this.#now(), isReader)
     this.#followQueue()
     // Answer a write's first request at once, so one with a short timeout can decide to go ahead.
     const mayWait = isHolder || !isNew || (!isWrite && queue.claim === '')
@@ -141,15 +143,15 @@ export class WriteLockServer {
   #admitParkable(arrival: Arrival): void {
     const parking = this.#parking
     const turn = this.#turn
+    // Without the flag, as after writes have gone ahead, no write waits for the holder.
+    const isGuarded = turn !== null && (turn.awaitsFlag || this.#showsFlag())
     if (this.#queue.isReserved || !parking.isValid(arrival.pass)) parking.refuse(arrival)
-    else if (turn === null && this.#queue.areParkedWritesDue) parking.letThrough(arrival)
-    else if (turn === null || !turn.isLong) parking.park(arrival)
+    else if (isGuarded && turn.isLong) parking.refuse(arrival)
+    else if (turn === null ? !this.#queue.areParkedWritesDue : isGuarded) parking.park(arrival)
     else {
-      parking.refuseParked()
-      // Once writes have gone ahead of an idle transaction, later ones do not wait for it either.
-      const isOvertaken = turn.isDisturbed && !turn.awaitsFlag && !this.#showsFlag()
-      if (isOvertaken && parking.isValid(arrival.pass)) parking.letThrough(arrival)
-      else parking.refuse(arrival)
+      if (turn !== null) turn.isDisturbed = true
+      parking.release()
+      parking.letThrough(arrival)
     }
   }
 
@@ -193,7 +195,9 @@ export class WriteLockServer {
 
   #appendFlagIfNeeded(turn: Turn): void {
     const log = this.#host.log()
-    if (log === null || this.#hasCurrentFlag()) return
+    if (log === null || turn.awaitsFlag || this.#hasCurrentFlag()) return
+    // A user who may not write must not make writes wait. The flag is only renewed for such a one.
+    if (turn.holder.isReader && !this.#showsFlag()) return
     const beganAt = this.#now()
     const followsWrites = this.#parking.hasUnansweredCommands
     // After a failover, the `leave` of another kind of holder would end the next one's reservation.

@@ -5,7 +5,7 @@
 import type { OwnLog } from 'kontiki/internal/state-machine'
 import type { Runtime } from '../engine/runtime.ts'
 import { encode } from '../engine/values.ts'
-import type { DecodedTicket } from './tickets.ts'
+import type { Holder } from './queue.ts'
 import { parkMsMax } from './timing.ts'
 
 export interface EarlyGrant {
@@ -16,7 +16,7 @@ export interface EarlyGrant {
 const holdCommand = encode(['hold'])
 
 export class Turn {
-  readonly holder: DecodedTicket
+  readonly holder: Holder
   /** Whether another command may have changed what the holder has read, or its counters. */
   isDisturbed = false
   /** Whether the leader has proposed a hold flag for this turn, which has no answer yet. */
@@ -26,7 +26,7 @@ export class Turn {
   readonly #runtime: Runtime
   readonly #longAt: number
 
-  constructor(holder: DecodedTicket, runtime: Runtime) {
+  constructor(holder: Holder, runtime: Runtime) {
     this.holder = holder
     this.#runtime = runtime
     this.#longAt = runtime.now() + parkMsMax
