@@ -32,6 +32,9 @@ test.each(adapters)("%s lists Kontiki's tables only on request", async (_, openS
     )
     const named = 'SELECT name FROM shop WHERE name NOT IN (SELECT name FROM sqlite_master)'
     expect(await all(named)).toEqual([{ name: '_kontiki_shop' }])
+    const joined = "SELECT shop.rowid FROM shop JOIN sqlite_master m ON m.name = 'shop'"
+    expect(await all(joined)).toHaveLength(1)
+    expect(await all('SELECT main.sqlite_master.name FROM main.sqlite_master')).not.toEqual([])
     expect(await all('SELECT name FROM sqlite_master ORDER BY name LIMIT 1')).toEqual([
       { name: 'shelf' },
     ])

@@ -3,7 +3,7 @@ import { firstWordOf, type Token, tokensOf } from '../engine/sql-text.ts'
 import { findTableNames } from '../engine/table-names.ts'
 
 const listsTables = /\b(sqlite_master|sqlite_schema|(pragma_)?table_list)\b/i
-const listPragma = /^\s*pragma\s+table_list[\s;]*$/i
+const listPragma = /^\s*pragma\s+(main\.)?table_list[\s;]*$/i
 
 /** SQLite's lists of tables, each with the column that names the table. */
 const nameColumns = new Map([
@@ -37,16 +37,25 @@ export function withoutOwnTables(sql: string, params: object = []): string {
   if (!listsTables.test(sql)) return sql
   const namesOwnTable = (value: unknown) => typeof value === 'string' && /_kontiki\\?_/.test(value)
   if ([sql, ...Object.values(params)].some(namesOwnTable)) return sql
-  if (listPragma.test(sql)) return withoutOwnTables('SELECT * FROM pragma_table_list')
+  const pragma = listPragma.exec(sql)
+  if (pragma !== null) {
+    const condition = pragma[1] === undefined ? '' : " WHERE schema = 'main'"
+    return withoutOwnTables(`SELECT * FROM pragma_table_list${condition}`)
+  }
   if (!/^(select|with|values)$/.test(firstWordOf(sql))) return sql
   const tokens = tokensOf(sql)
   const selectsAll = tokens.some(({ text }, at) => text === '*' && tokens[at - 1]?.text !== '(')
   const rowid = tokens.find(({ name }) => /^(rowid|oid|_rowid_)$/.test(name))?.name
-  // A subquery has a rowid only as a column of its own, which `*` would show.
-  if (rowid !== undefined && selectsAll) return sql
+  const tables = findTableNames(tokens.map(({ text }) => text))
+  const tableCount = tables.filter((at) => tokens[at + 1]?.text !== '.').length
+  // A subquery has a rowid only as a column, which `*` would show, and another table could have.
+  if (rowid !== undefined && (selectsAll || tableCount > 1)) return sql
+  // The alias of a subquery cannot follow the name of a schema, as in `main.sqlite_master.name`.
+  const isBetweenDots = (at: number) => tokens[at - 1]?.text === '.' && tokens[at + 1]?.text === '.'
+  if (tokens.some(({ name }, at) => nameColumns.has(name) && isBetweenDots(at))) return sql
   const columns = rowid === undefined ? '*' : `*, ${rowid} AS ${rowid}`
   let [changed, from] = ['', 0]
-  for (const at of findTableNames(tokens.map(({ text }) => text))) {
+  for (const at of tables) {
     const { name } = tokens[at] as Token
     const column = nameColumns.get(name)
     const last = tokens[at + 1]?.text === '(' && tokens[at + 2]?.text === ')' ? at + 2 : at
