@@ -13,8 +13,8 @@ import { passFreshMs } from './timing.ts'
  * Further writes wait for the lock in their client. Parked writes count against the client's limits
  * for commands in flight, which start at 32 and 512 KiB, and must leave room for its own commit.
  */
-const parkedMax = 24
-const parkedBytesMax = 256 * 1024
+const ownWritesMax = 24
+const ownBytesMax = 256 * 1024
 
 export interface Attempted {
   readonly bytes: number
@@ -56,7 +56,7 @@ export class WriteAttempts {
     const isAlone = this.#inFlight === 0
     if (pass === undefined) return isHeld ? 'locked' : 'plain'
     if (bytes > pieceBytes) return isHeld || !isAlone ? 'locked' : 'plain'
-    const hasRoom = this.#inFlight < parkedMax && this.#bytesInFlight + bytes <= parkedBytesMax
+    const hasRoom = this.#inFlight < ownWritesMax && this.#bytesInFlight + bytes <= ownBytesMax
     if (isPatient && hasRoom) {
       const isStale = this.#runtime.now() >= this.#confirmedAt + passFreshMs
       return isHeld && isStale ? 'locked' : { pass, mayWait: true }
