@@ -34,12 +34,14 @@ test.each(adapters)("%s lists Kontiki's tables only on request", async (_, openS
     expect(await all(named)).toEqual([{ name: '_kontiki_shop' }])
     const joined = "SELECT shop.rowid FROM shop JOIN sqlite_master m ON m.name = 'shop'"
     expect(await all(joined)).toHaveLength(1)
-    expect(await all('SELECT main.sqlite_master.name FROM main.sqlite_master')).not.toEqual([])
     expect(await all('SELECT name FROM sqlite_master ORDER BY name LIMIT 1')).toEqual([
       { name: 'shelf' },
     ])
   }
   await check(subject)
+  expect(await subject.all('SELECT main.sqlite_master.name FROM main.sqlite_master')).not.toEqual(
+    [],
+  )
   await subject.transaction(check)
 })
 
