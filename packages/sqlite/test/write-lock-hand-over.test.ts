@@ -86,6 +86,18 @@ test('after a refused commit, nothing goes ahead of its next attempt', async () 
   expect(await take('b/1+')).toMatchObject({ kind: 'granted' })
 })
 
+test.each([
+  ['an earlier leader', 2, 'wait'],
+  ['this leader', 1, 'granted'],
+])('a leave after a commit and a flag of %s, at a new leader', async (_, lastIndex, kind) => {
+  const { server, take } = open()
+  server.onRoleChange(lastIndex)
+  server.applied(1, encode(['commit', ['a/1', 0, true], []]), encode([null]))
+  server.applied(2, encode(['hold']), encode([2]))
+  server.leave('a/1', '')
+  expect(await take('c/1')).toMatchObject({ kind })
+})
+
 test('plain writes get the lock only when the last commit is applied', async () => {
   const { runtime, take, commit, entries } = open()
   await take('a/1+')

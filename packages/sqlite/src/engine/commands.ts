@@ -137,6 +137,12 @@ export function ticketOfCommit(bytes: Uint8Array): string | null {
   return new ByteReader(bytes.subarray(commitPrefix.length)).text()
 }
 
+export const holdCommand: Uint8Array = encode(['hold'])
+
+export function isHoldCommand(bytes: Uint8Array): boolean {
+  return Buffer.compare(bytes, holdCommand) === 0
+}
+
 export function decodeQuery(bytes: Uint8Array): Query {
   return checkedQuery(decode(bytes))
 }

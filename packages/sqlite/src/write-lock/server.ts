@@ -17,6 +17,7 @@ import {
   type TakeAnswer,
 } from './answers.ts'
 import { type Arrival, Parking } from './parking.ts'
+import { PastHolders } from './past-holders.ts'
 import { WriteLockQueue } from './queue.ts'
 import { statsOf } from './status.ts'
 import { acceptsEarlyGrant } from './tickets.ts'
@@ -43,6 +44,7 @@ export class WriteLockServer {
   readonly #host: LockHost
   readonly #queue = new WriteLockQueue()
   readonly #parking: Parking
+  readonly #pastHolders = new PastHolders()
   /** For each waiting `take` request, by ticket: the function that wakes it. */
   readonly #waitingRequests = new Map<Ticket, () => void>()
   /** Null unless a transaction has the write lock. */
@@ -91,7 +93,8 @@ export class WriteLockServer {
   }
 
   leave(ticket: Ticket, claim: string | undefined): void {
-    if (claim !== undefined) this.#queue.endReservation(this.#now())
+    const wasLastHolder = claim !== undefined && !this.#pastHolders.has(ticket)
+    if (wasLastHolder) this.#queue.endReservation(this.#now())
     this.#queue.leave(ticket, this.#now())
     this.#followQueue()
   }
@@ -108,11 +111,17 @@ export class WriteLockServer {
     }
   }
 
+  /** Must be called with each command that this copy has applied. */
+  applied(index: number, command: Uint8Array, result: Uint8Array): void {
+    this.#pastHolders.applied(index, command)
+    this.#releaseAtCommit(command, result)
+  }
+
   /**
    * Passes the write lock on when this copy has applied the commit of a disturbed or long turn,
    * without waiting for the `leave`. The next grant names this copy's index, and so that commit.
    */
-  releaseAtCommit(command: Uint8Array, result: Uint8Array): void {
+  #releaseAtCommit(command: Uint8Array, result: Uint8Array): void {
     // Writes restore the hold flag only for a waiting transaction, so let the holder ask first.
     if (!this.#queue.areTransactionsWaiting) return
     const ticket = ticketOfCommit(command)
@@ -122,7 +131,8 @@ export class WriteLockServer {
   }
 
   /** Must be called when the role of this server changes, unless it is the only voter. */
-  onRoleChange(): void {
+  onRoleChange(lastLogIndex: number = Infinity): void {
+    this.#pastHolders.inheritedIndex = this.#host.isLeader() ? lastLogIndex : Infinity
     this.#reserve()
   }
 
@@ -160,7 +170,7 @@ export class WriteLockServer {
     const { areWritesWaiting, areTransactionsWaiting, lastWritesMs } = this.#queue
     // The commit of a long turn can be slow too, and writes must not enter the log behind it.
     if (isDisturbed || isLong) return false
-    // As in `releaseAtCommit`, let the last holders ask again before such writes get their turn.
+    // As in `#releaseAtCommit`, let the last holders ask again before such writes get their turn.
     const areWritesCostly = areWritesWaiting || lastWritesMs >= slowWritesMs
     if (areWritesCostly && !areTransactionsWaiting) return false
     return ticketOfCommit(command) === holder.ticket

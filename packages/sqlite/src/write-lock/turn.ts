@@ -3,8 +3,8 @@
  * flag in the log, behind all commands that it must see. A later leader honours its lock only then.
  */
 import type { OwnLog } from 'kontiki/internal/state-machine'
+import { holdCommand } from '../engine/commands.ts'
 import type { Runtime } from '../engine/runtime.ts'
-import { encode } from '../engine/values.ts'
 import type { Holder } from './queue.ts'
 import { parkMsMax } from './timing.ts'
 
@@ -12,8 +12,6 @@ export interface EarlyGrant {
   readonly index: number
   readonly earlyTerm: number
 }
-
-const holdCommand = encode(['hold'])
 
 export class Turn {
   readonly holder: Holder
