@@ -87,13 +87,15 @@ test('after a refused commit, nothing goes ahead of its next attempt', async () 
 })
 
 test.each([
-  ['an earlier leader', 2, 'wait'],
+  ['an earlier leader', 3, 'wait'],
   ['this leader', 1, 'granted'],
 ])('a leave after a commit and a flag of %s, at a new leader', async (_, lastIndex, kind) => {
   const { server, take } = open()
   server.onRoleChange(lastIndex)
   server.applied(1, encode(['commit', ['a/1', 0, true], []]), encode([null]))
-  server.applied(2, encode(['hold']), encode([2]))
+  server.applied(2, encode(['commit', ['optimistic/1', 0, true], []]), encode([null]))
+  server.applied(3, encode(['hold']), encode([3]))
+  server.keep('a/1', '')
   server.leave('a/1', '')
   expect(await take('c/1')).toMatchObject({ kind })
 })

@@ -47,8 +47,13 @@ async function becomesValid(link: LockLink, grant: Grant, deadline: Deadline): P
   const caughtUp = Promise.resolve(link.catchesUp(grant.index, earlyGrantMs))
   if (!(await deadline.within(caughtUp, 'the transaction could not begin'))) return false
   const copy = link.ownCopy()
-  // In a later term, another entry may have that index, and the last holder may commit again.
-  return copy !== null && copy.term() === grant.earlyTerm && copy.isHeld()
+  try {
+    // In a later term, another entry may have that index, and the last holder may commit again.
+    return copy !== null && copy.term() === grant.earlyTerm && copy.isHeld()
+  } catch {
+    // The file is damaged, so the leader has to confirm the grant.
+    return false
+  }
 }
 
 /** Asks until the ticket has the write lock. */

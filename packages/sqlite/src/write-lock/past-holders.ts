@@ -1,28 +1,33 @@
 /**
  * The holders that have passed the write lock on under an earlier leader: their commit is followed
- * by the next holder's flag. A late `leave` of theirs must not end that holder's reservation.
+ * by the next holder's flag. Their late requests must not end that holder's reservation.
  */
 import { isHoldCommand, ticketOfCommit } from '../engine/commands.ts'
 import type { Ticket } from '../engine/requests.ts'
+import { errorCodeOf } from '../engine/values.ts'
 
-/** A `leave` is rarely later than a few transactions. */
-const ticketsMax = 16
+/** A late request is rarely more than a few commits behind, also with optimistic ones between. */
+const ticketsMax = 256
 
 export class PastHolders {
   /** The last log index that an earlier leader has written. Infinity while this server follows. */
   inheritedIndex: number = Infinity
-  readonly #tickets: Ticket[] = []
-  #lastCommit: Ticket | null = null
+  /** The tickets of the last commits, each with the number of flags before it. */
+  readonly #commits = new Map<Ticket, number>()
+  #flagCount = 0
 
   has(ticket: Ticket): boolean {
-    return this.#tickets.includes(ticket)
+    return (this.#commits.get(ticket) ?? Infinity) < this.#flagCount
   }
 
-  applied(index: number, command: Uint8Array): void {
+  applied(index: number, command: Uint8Array, result: Uint8Array): void {
     if (index > this.inheritedIndex) return
-    this.#lastCommit = ticketOfCommit(command) ?? this.#lastCommit
-    if (this.#lastCommit === null || !isHoldCommand(command)) return
-    if (this.#tickets.push(this.#lastCommit) > ticketsMax) this.#tickets.shift()
-    this.#lastCommit = null
+    if (isHoldCommand(command)) this.#flagCount += 1
+    const ticket = ticketOfCommit(command)
+    // After a conflict, the holder may commit again.
+    if (ticket === null || errorCodeOf(result) !== null) return
+    this.#commits.set(ticket, this.#flagCount)
+    const [oldest = ''] = this.#commits.keys()
+    if (this.#commits.size > ticketsMax) this.#commits.delete(oldest)
   }
 }

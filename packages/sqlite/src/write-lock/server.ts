@@ -86,7 +86,9 @@ export class WriteLockServer {
 
   keep(ticket: Ticket, claim: string | undefined): KeepAnswer {
     if (!this.#host.isLeader()) return 'notLeader'
-    if (claim !== undefined) this.#queue.reclaim(ticket, claim, this.#now())
+    if (claim !== undefined && !this.#pastHolders.has(ticket)) {
+      this.#queue.reclaim(ticket, claim, this.#now())
+    }
     this.#queue.keep(ticket, this.#now())
     this.#followQueue(ticket)
     return this.#queue.isHolder(ticket) && !this.#host.isHeld() ? 'notHeld' : null
@@ -113,7 +115,7 @@ export class WriteLockServer {
 
   /** Must be called with each command that this copy has applied. */
   applied(index: number, command: Uint8Array, result: Uint8Array): void {
-    this.#pastHolders.applied(index, command)
+    this.#pastHolders.applied(index, command, result)
     this.#releaseAtCommit(command, result)
   }
 
@@ -207,7 +209,7 @@ export class WriteLockServer {
     const log = this.#host.log()
     if (log === null || turn.awaitsFlag || this.#hasCurrentFlag()) return
     // A user who may not write must not make writes wait. The flag is only renewed for such a one.
-    if (turn.holder.isReader && !this.#showsFlag()) return
+    if (turn.holder.isReader !== false && !this.#showsFlag()) return
     const beganAt = this.#now()
     const followsWrites = this.#parking.hasUnansweredCommands
     // After a failover, the `leave` of another kind of holder would end the next one's reservation.
