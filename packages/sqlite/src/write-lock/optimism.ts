@@ -11,8 +11,6 @@ const aloneMsMax = 5
 export interface OptimisticStart {
   /** The log index that a copy must have applied before it runs the statements. */
   readonly index: number
-  /** Only for SQL that first reads the time at the commit. In a trial, that is a conflict. */
-  readonly dateMs: number
   /** Lets the client's next optimistic transaction run its statements. */
   endStatements(): void
 }
@@ -27,7 +25,6 @@ export class Optimism {
 
   async start(deadline: Deadline): Promise<OptimisticStart> {
     const index = await this.#link.latestIndex(deadline.settings)
-    const dateMs = this.#link.runtime.wallClock()
     const earlier = this.#lastStatements
     let endStatements = (): void => {}
     const ended = new Promise<void>((resolve) => {
@@ -43,6 +40,6 @@ export class Optimism {
       endStatements()
       throw error
     }
-    return { index, dateMs, endStatements }
+    return { index, endStatements }
   }
 }

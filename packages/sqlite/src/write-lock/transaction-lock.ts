@@ -49,7 +49,10 @@ interface LockClient {
 
 export class TransactionLock {
   readonly ticket: Ticket
-  readonly start: Pick<Start, 'index' | 'dateMs'>
+  /** The log index that a copy must have applied before it runs the statements. */
+  readonly index: number
+  /** The leader's wall-clock time at the grant; null for a transaction that began without one. */
+  readonly dateMs: number | null
   /** How many statements the transaction's trials have repeated. */
   replays = 0
   /** Returns for how long the transaction has had no call in progress. */
@@ -82,7 +85,8 @@ export class TransactionLock {
     client: LockClient,
   ) {
     this.ticket = ticket
-    this.start = start
+    this.index = start.index
+    this.dateMs = 'dateMs' in start ? start.dateMs : null
     this.#optimisticStart = 'endStatements' in start ? start : null
     this.#state = this.hasBegunOptimistic ? 'optimistic' : 'held'
     this.#link = link

@@ -198,6 +198,8 @@ test('a long transaction beside steady writes takes the lock, and repeats little
 test.each([
   "UPDATE products SET views = unixepoch('subsec') WHERE id = 1 RETURNING views AS time",
   "SELECT unixepoch('subsec') AS time",
+  `UPDATE OR ROLLBACK products SET id = iif(unixepoch('subsec') < views, 2, 1) WHERE id = 1
+    RETURNING views AS time`,
 ])('the time of %s is not before that of the rows that it sees', async (sql) => {
   const { follower, other, sleep } = await openShop()
   let runs = 0
