@@ -240,7 +240,7 @@ test('slow callbacks keep running at the same time after a holder and conflicts'
   expect(Math.max(...(await Promise.all(times)).slice(-10))).toBeLessThan(250)
 })
 
-test('a stream of them does not make a long transaction repeat its statements', async () => {
+test.each([{}, optimistic])('they do not make a long transaction %j repeat', async (settings) => {
   const { follower, sleep } = await openShop()
   const { mock } = untilTestEnds(vi.spyOn(Trial.prototype, 'run'))
   const readers: Promise<unknown>[] = []
@@ -251,7 +251,7 @@ test('a stream of them does not make a long transaction repeat its statements', 
       readers.push(follower.transaction((one) => one.get(stockOf, [1]), optimistic))
       await sleep(5)
     }
-  })
+  }, settings)
   await Promise.all(readers)
   const steps = mock.calls.flatMap(([request]) => (request.kind === 'step' ? request.replayed : []))
   expect(steps.length).toBeLessThan(400)
