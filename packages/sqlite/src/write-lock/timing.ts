@@ -16,8 +16,8 @@ export const renewEveryMs = 250
 export const parkMsMax = 100
 
 /**
- * While a client sees the hold flag, it uses its pass only this soon after the leader has accepted
- * it. Later, a slow entry may be under way, behind which even a refusal would come too late.
+ * A client uses its pass only this soon after the leader has accepted it. Later, there may be
+ * another leader, or a slow entry, behind which even a refusal would come too late.
  */
 export const passFreshMs = 200
 

@@ -52,15 +52,14 @@ export class WriteAttempts {
 
   /** `isHeld`: whether the client has seen the hold flag. */
   wayOf({ bytes, isPatient }: Attempted, isHeld: boolean): Way {
-    const pass = this.#pass
     const isAlone = this.#inFlight === 0
+    const isStale = this.#runtime.now() >= this.#confirmedAt + passFreshMs
+    if (isStale && isAlone) this.#pass = undefined
+    const pass = this.#pass
     if (pass === undefined) return isHeld ? 'locked' : 'plain'
     if (bytes > pieceBytes) return isHeld || !isAlone ? 'locked' : 'plain'
     const hasRoom = this.#inFlight < ownWritesMax && this.#bytesInFlight + bytes <= ownBytesMax
-    if (isPatient && hasRoom) {
-      const isStale = this.#runtime.now() >= this.#confirmedAt + passFreshMs
-      return isHeld && isStale ? 'locked' : { pass, mayWait: true }
-    }
+    if (isPatient && hasRoom) return isHeld && isStale ? 'locked' : { pass, mayWait: true }
     // An impatient write makes the leader refuse the parked writes, behind which it would wait.
     return isHeld && (isAlone || !hasRoom) ? 'locked' : { pass, mayWait: false }
   }

@@ -227,6 +227,18 @@ test('after a change of the leader, a write finds the table of the write before 
   expect(await follower.get('SELECT x FROM n')).toEqual({ x: 1 })
 })
 
+test('long after a change of the leader, a write needs one entry', async () => {
+  const { follower, cluster, world, sleep } = await openMembers()
+  await follower.run(insert, ['clears the flag'])
+  const last = cluster.leader
+  world.server(last as string)?.running?.host.member.replica?.handOver(() => {})
+  await sleep(500)
+  const lastIndex = () => Number(cluster.status(cluster.leader as string)?.lastLogIndex)
+  const before = lastIndex()
+  await follower.run(insert, ['rare'])
+  expect([cluster.leader === last, lastIndex() - before]).toEqual([false, 1])
+})
+
 test('no transaction has a conflict while the leadership changes hands', async () => {
   const { all, cluster, world, random, sleep } = await openMembers()
   let isOver = false
