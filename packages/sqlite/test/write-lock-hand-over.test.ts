@@ -14,22 +14,31 @@ import { SimulatedClock } from './clock.ts'
 
 const term = 3
 
-type Entry = Partial<AppendEvents> & { readonly command: unknown[] }
+interface Entry {
+  readonly command: unknown[]
+  readonly appended?: AppendEvents['appended']
+  readonly answered?: ((isApplied: boolean, backlogMs?: number) => void) | undefined
+}
 
 function open() {
   const runtime = new SimulatedClock()
   const entries: Entry[] = []
-  const add = (bytes: Uint8Array, events: Partial<AppendEvents>) =>
+  const add = (bytes: Uint8Array, events: Omit<Entry, 'command'>) =>
     void entries.push({ ...events, command: decode(bytes) as unknown[] })
   const server = new WriteLockServer({
     runtime,
     isLeader: () => true,
     isHeld: () => true,
     index: () => 0,
-    log: () => ({ term: () => term, append: (bytes, _, events) => add(bytes, events) }),
+    log: () => ({
+      term: () => term,
+      append(bytes, _, { appended, answered }) {
+        add(bytes, { appended, answered: (_isApplied, backlogMs = 0) => answered(backlogMs) })
+      },
+    }),
   })
   const admit = (bytes: Uint8Array) =>
-    server.admit(bytes, (command, answered) => add(command, answered ? { answered } : {}))
+    server.admit(bytes, (command, answered) => add(command, { answered }))
   return {
     runtime,
     server,
@@ -115,13 +124,13 @@ test('plain writes get the lock only when the last commit is applied', async () 
 
 test('after slow writes, transactions get their time before the next writes', async () => {
   const { runtime, take, commit, write, entries, kinds } = open()
-  const answerAll = () => {
-    for (const entry of entries.splice(0)) entry.answered?.(true)
+  const answerAll = (backlogMs = 0) => {
+    for (const entry of entries.splice(0)) entry.answered?.(true, backlogMs)
   }
   write()
   const waiting = ['a/1', 'b/1', 'c/1'].map((ticket) => take(ticket))
   await runtime.sleep(40)
-  answerAll()
+  answerAll(40)
   write()
   commit('a/1')
   expect(kinds()).toEqual(['commit', 'hold'])

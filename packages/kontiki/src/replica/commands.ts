@@ -49,7 +49,8 @@ export class Commands {
         const command = runner.ownCommand(name, own)
         // No call of the follower has the ticket 0, so the offer answers none.
         const request = clientRequest(0, 0, 0, 0, command, isFollower ? awaitedBy : '', 0)
-        const reply: Reply = ({ status }) => answered(status === 'ok')
+        const reply: Reply = (response) =>
+          answered('backlogMs' in response ? response.backlogMs : 0)
         this.#propose(request, command, reply, isFollower ? appended : undefined)
       },
     }

@@ -20,7 +20,8 @@ export interface GatedCommand {
 export interface AppendEvents {
   /** The command is in the leader's log, and not committed yet. Only called for a follower. */
   appended(index: LogIndex, term: Term): void
-  readonly answered: Answered
+  /** `backlogMs`: how long the committed command has waited for earlier ones to be applied. */
+  answered(backlogMs: number): void
 }
 
 /** The log of a server, for the commands of one state machine. */

@@ -37,7 +37,7 @@ interface LockHost {
   log(): OwnLog | null
 }
 
-/** Writes that take this long, with their round trip, are worth a delay of the hand-over. */
+/** Writes that take this long are worth a delay of the hand-over. */
 const slowWritesMs = 25
 
 export class WriteLockServer {
@@ -210,13 +210,12 @@ export class WriteLockServer {
     if (log === null || turn.awaitsFlag || this.#hasCurrentFlag()) return
     // A user who may not write must not make writes wait. The flag is only renewed for such a one.
     if (turn.holder.isReader !== false && !this.#showsFlag()) return
-    const beganAt = this.#now()
     const followsWrites = this.#parking.hasUnansweredCommands
     // After a failover, the `leave` of another kind of holder would end the next one's reservation.
     const mayBeEarly = [turn.holder.ticket, ...this.#committing].every(acceptsEarlyGrant)
-    turn.appendFlag(log, mayBeEarly, () => {
-      if (followsWrites && !turn.awaitsFlag) {
-        this.#queue.recordParkedWrites(this.#now() - beganAt, this.#now())
+    turn.appendFlag(log, mayBeEarly, (backlogMs) => {
+      if (followsWrites && backlogMs !== undefined) {
+        this.#queue.recordParkedWrites(backlogMs, this.#now())
       }
       this.#wakeHolders()
     })

@@ -35,18 +35,18 @@ export class Turn {
     return this.#runtime.now() >= this.#longAt
   }
 
-  /** Calls `wake` whenever the holder can get another answer. */
-  appendFlag(log: OwnLog, mayBeEarly: boolean, wake: () => void): void {
+  /** Calls `wake` whenever the holder can get another answer; the last time with a backlog. */
+  appendFlag(log: OwnLog, mayBeEarly: boolean, wake: (backlogMs?: number) => void): void {
     this.awaitsFlag = true
     log.append(holdCommand, this.holder.instance, {
       appended: (index, earlyTerm) => {
         if (mayBeEarly) this.earlyGrant = { index, earlyTerm }
         wake()
       },
-      answered: () => {
+      answered: (backlogMs) => {
         this.awaitsFlag = false
         this.earlyGrant = null
-        wake()
+        wake(backlogMs)
       },
     })
   }
