@@ -239,6 +239,22 @@ test('long after a change of the leader, a write needs one entry', async () => {
   expect([cluster.leader === last, lastIndex() - before]).toEqual([false, 1])
 })
 
+test('a transaction follows an earlier write of its program that is refused', async () => {
+  const { follower, other, sleep } = await openMembers()
+  for (let holdMs = 96; holdMs < 108; holdMs++) {
+    for (const db of [follower, other]) await checkOut(db)
+    const tx = await follower.begin()
+    const both = Promise.all([
+      other.run(insert, ['write']),
+      other.transaction((one) => one.run(insert, ['transaction'])),
+    ])
+    await sleep(holdMs)
+    await tx.rollback()
+    const [write, transaction] = await both
+    expect(transaction.lastInsertRowid).toBe(Number(write.lastInsertRowid) + 1)
+  }
+})
+
 test('no transaction has a conflict while the leadership changes hands', async () => {
   const { all, cluster, world, random, sleep } = await openMembers()
   let isOver = false
