@@ -60,8 +60,8 @@ interface Waiter extends DecodedTicket {
 }
 
 export class WriteLockQueue {
-  /** How long the last phase of writes has taken. */
-  lastWritesMs = 0
+  /** How long the last two phases of writes have taken, the latest first. */
+  lastWritesMs: readonly [number, number] = [0, 0]
   #state: State = { kind: 'free' }
   readonly #holders = new Map<Ticket, Holder>()
   /** The waiting tickets, in arrival order. */
@@ -195,7 +195,9 @@ export class WriteLockQueue {
   /** Records that a transaction has waited for writes that needed no ticket. */
   recordParkedWrites(writesMs: number, atMs: number): void {
     this.#advanceClock(atMs)
+    const endsAt = this.#transactionPhaseEndsAt
     this.#beginTransactionPhase(writesMs, 0)
+    this.#transactionPhaseEndsAt = Math.max(endsAt, this.#transactionPhaseEndsAt)
   }
 
   /** Keeps the write lock free for a client that may have received it from an earlier leader. */
@@ -296,7 +298,7 @@ export class WriteLockQueue {
     const equalMs = Math.min(writesMs, equalPhaseMsMax)
     const endOf = (factor: number): number =>
       this.#nowMs + Math.max(Math.min(factor * writesMs, transactionPhaseMsMax), equalMs)
-    this.lastWritesMs = writesMs
+    this.lastWritesMs = [writesMs, this.lastWritesMs[0]]
     this.#transactionPhaseEndsAt = endOf(
       writerCount > 1 ? transactionPhaseFactor : loneWriterFactor,
     )

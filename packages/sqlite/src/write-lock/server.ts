@@ -49,7 +49,8 @@ export class WriteLockServer {
   readonly #waitingRequests = new Map<Ticket, () => void>()
   /** Null unless a transaction has the write lock. */
   #turn: Turn | null = null
-  #wasLastTurnLong = false
+  /** How many turns in a row have been long. */
+  #longTurns = 0
   /** The tickets that have passed the lock on, and whose commits have no answer yet. */
   readonly #committing = new Set<Ticket>()
 
@@ -173,7 +174,7 @@ export class WriteLockServer {
     // The commit of a long turn can be slow too, and writes must not enter the log behind it.
     if (isDisturbed || isLong) return false
     // As in `#releaseAtCommit`, let the last holders ask again before such writes get their turn.
-    const areWritesCostly = areWritesWaiting || lastWritesMs >= slowWritesMs
+    const areWritesCostly = areWritesWaiting || lastWritesMs[0] >= slowWritesMs
     if (areWritesCostly && !areTransactionsWaiting) return false
     return ticketOfCommit(command) === holder.ticket
   }
@@ -197,7 +198,7 @@ export class WriteLockServer {
     if (holder !== (ended?.holder ?? null)) {
       const turn = holder && new Turn(holder, this.#host.runtime)
       this.#turn = turn
-      if (ended !== null) this.#wasLastTurnLong = ended.isLong
+      if (ended !== null) this.#longTurns = ended.isLong ? this.#longTurns + 1 : 0
       // A transaction follows the earlier writes of its own program.
       const isOwn = holder !== null && this.#parking.hasWritesOf(holder.client)
       if (isOwn || this.#queue.areParkedWritesDue) this.#parking.release()
@@ -257,7 +258,8 @@ export class WriteLockServer {
     const earlyGrant = this.#turn?.earlyGrant
     if (this.#turn !== null) this.#turn.earlyGrant = null
     // While turns or phases are long, a write would be parked in vain, and miss its phase.
-    const isSlow = this.#wasLastTurnLong || queue.lastWritesMs >= parkMsMax
+    // A single one may have met a checksum or a sync.
+    const isSlow = this.#longTurns > 1 || Math.min(...queue.lastWritesMs) >= parkMsMax
     const isParkingUseful = host.log() !== null && !isSlow
     return {
       kind: 'granted',
