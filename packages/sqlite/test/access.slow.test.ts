@@ -57,7 +57,7 @@ test('only a user that may read the database sees the name of a transaction', as
   ])
 })
 
-test("the leader sets the hold flag for a writer's transaction, and not for a reader's", async () => {
+test('the leader sets the hold flag for a writer, and not for a reader', async () => {
   const settingsOf = await openWithUsers()
   await using root = connectStore({ ...settingsOf('root'), machines, timeoutMs: 60_000 })
   await using ada = connectStore({ ...settingsOf('ada'), machines, timeoutMs: 60_000 })

@@ -126,10 +126,10 @@ export class TransactionLock {
     return grant?.index ?? 0
   }
 
-  /** Lets a holder of this client commit first: many parked commits would keep it from the leader. */
+  /** Lets this client's holder commit first: many parked commits would keep it from the leader. */
   async yieldToOwnHolder(): Promise<void> {
     const holder = this.#client.lastLock()
-    const turnEnded = holder && holder.#turnEnded
+    const turnEnded = holder === null ? null : holder.#turnEnded
     if (turnEnded) await waitAtMost(this.#link.runtime, parkMsMax, turnEnded)
   }
 
