@@ -97,36 +97,6 @@ export class WriteLockClient {
 
   /** Resolves when a transaction has the write lock. */
   async take(deadline: Deadline, settings: WriteLockSettings): Promise<TransactionLock> {
-    const { attempts } = this
-    if (this.#pendingWrites.size === 0 || this.hasWaitingWrites || !attempts.areParkable) {
-      return this.#take(deadline, settings, () => this.#letWritesAskFirst())
-    }
-    // The leader puts parked writes ahead of the grant, so their answers need not come first.
-    const lastWrite = this.#writeCount
-    let sent: Promise<unknown> | undefined
-    const lock = await this.#take(deadline, settings, async () => {
-      await nextTurn(this.#link.runtime)
-      sent = attempts.last?.catch(() => {})
-    })
-    try {
-      await deadline.within(Promise.resolve(sent), 'the transaction has waited for earlier writes')
-      const [firstPending = Infinity] = this.#pendingWrites.keys()
-      if (!this.hasWaitingWrites || firstPending > lastWrite) return lock
-    } catch (error) {
-      lock.leave()
-      throw error
-    }
-    // The leader has refused one of them.
-    lock.leave()
-    return this.#take(deadline, settings, () => this.#letWritesAskFirst())
-  }
-
-  /** `letWritesGo` waits for what must precede the request, if writes are pending. */
-  async #take(
-    deadline: Deadline,
-    settings: WriteLockSettings,
-    letWritesGo: () => Promise<void>,
-  ): Promise<TransactionLock> {
     const link = this.#link
     const request = this.#newRequestOfTransaction(settings)
     const own = link.ownCopy()
@@ -136,7 +106,7 @@ export class WriteLockClient {
       })
     }
     const { leftMs } = deadline
-    await this.#waitForEarlierWrites(deadline, letWritesGo)
+    await this.#waitForEarlierWrites(deadline)
     // If those writes took most of the time, they explain a timeout better than its last step.
     const isLate = deadline.leftMs < leftMs / 2
     const wait: Wait | null = isLate
@@ -164,7 +134,7 @@ export class WriteLockClient {
   ): Promise<TransactionLock | null> {
     if (settings.claim !== '' || !this.#link.ownCopy()?.allowsOptimism()) return null
     const request = this.#newRequestOfTransaction(settings)
-    await this.#waitForEarlierWrites(deadline, () => this.#letWritesAskFirst())
+    await this.#waitForEarlierWrites(deadline)
     // Only the leader's queue can put a transaction behind the writes that wait for the lock.
     const start = this.hasWaitingWrites ? null : await this.#optimism.start(deadline)
     return start && this.#newLock(request, start, settings)
@@ -209,10 +179,9 @@ export class WriteLockClient {
     return grant
   }
 
-  #waitForEarlierWrites(deadline: Deadline, letWritesGo: () => Promise<void>): Promise<void> {
+  #waitForEarlierWrites(deadline: Deadline): Promise<void> {
     if (this.#pendingWrites.size > 0) {
-      const earlier = this.#earlierWritesAsked
-      this.#earlierWritesAsked = letWritesGo().then(() => earlier)
+      this.#earlierWritesAsked = this.#letWritesAskFirst(this.#earlierWritesAsked)
     }
     return deadline.within(this.#earlierWritesAsked, 'the transaction could not begin')
   }
@@ -221,7 +190,7 @@ export class WriteLockClient {
    * Waits until the writes just called are applied, or have asked for the write lock. A write that
    * is not sent within a turn needs an estimate or a trial, for which no transaction waits.
    */
-  async #letWritesAskFirst(): Promise<void> {
+  async #letWritesAskFirst(earlier: Promise<void>): Promise<void> {
     const { runtime } = this.#link
     await nextTurn(runtime)
     await this.attempts.last?.catch(() => {})
@@ -231,6 +200,7 @@ export class WriteLockClient {
       await this.attempts.last?.catch(() => {})
       await nextTurn(runtime)
     }
+    await earlier
   }
 
   /** Registers a plain write at its call, and returns its number. `endWrite` must follow. */

@@ -57,10 +57,6 @@ export class Parking {
     return pass === '' || this.#passes.get(clientOf(pass)) === pass
   }
 
-  hasWritesOf(client: string): boolean {
-    return this.#parked.some(({ pass }) => pass !== '' && clientOf(pass) === client)
-  }
-
   letThrough(arrival: Arrival): void {
     assert(this.#parked.length === 0, 'no command overtakes a parked one')
     this.#unanswered.add(arrival)

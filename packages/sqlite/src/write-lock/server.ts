@@ -199,9 +199,7 @@ export class WriteLockServer {
       const turn = holder && new Turn(holder, this.#host.runtime)
       this.#turn = turn
       if (ended !== null) this.#longTurns = ended.isLong ? this.#longTurns + 1 : 0
-      // A transaction follows the earlier writes of its own program.
-      const isOwn = holder !== null && this.#parking.hasWritesOf(holder.client)
-      if (isOwn || this.#queue.areParkedWritesDue) this.#parking.release()
+      if (this.#queue.areParkedWritesDue) this.#parking.release()
       if (turn !== null && turn.holder.ticket === renewed) turn.isDisturbed = true
       else if (turn !== null) this.#appendFlagIfNeeded(turn)
     } else if (holder === null && this.#queue.areParkedWritesDue) this.#parking.release()

@@ -43,11 +43,6 @@ export class WriteAttempts {
     return this.#pass !== undefined
   }
 
-  /** Whether the leader parks the attempts in flight, or appends them at once. */
-  get areParkable(): boolean {
-    return this.hasPass && this.#inFlight < ownWritesMax && this.#bytesInFlight <= ownBytesMax
-  }
-
   /** Must be called with a grant only if no earlier write still has to be sent without the lock. */
   usePassOf({ pass }: Grant): void {
     if (this.#inFlight > 0) return

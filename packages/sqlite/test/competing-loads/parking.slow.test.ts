@@ -239,19 +239,20 @@ test('long after a change of the leader, a write needs one entry', async () => {
   expect([cluster.leader === last, lastIndex() - before]).toEqual([false, 1])
 })
 
-test('a transaction follows an earlier write of its program that is refused', async () => {
+test('transactions follow an earlier write of their program that is refused', async () => {
   const { follower, other, sleep } = await openMembers()
   for (let holdMs = 96; holdMs < 108; holdMs++) {
     for (const db of [follower, other]) await checkOut(db)
     const tx = await follower.begin()
-    const both = Promise.all([
+    const calls = Promise.all([
       other.run(insert, ['write']),
-      other.transaction((one) => one.run(insert, ['transaction'])),
+      other.transaction((one) => one.run(insert, ['first'])),
+      other.transaction((one) => one.run(insert, ['second'])),
     ])
     await sleep(holdMs)
     await tx.rollback()
-    const [write, transaction] = await both
-    expect(transaction.lastInsertRowid).toBe(Number(write.lastInsertRowid) + 1)
+    const ids = (await calls).map(({ lastInsertRowid }) => Number(lastInsertRowid))
+    expect(ids).toEqual(ids.toSorted((a, b) => a - b))
   }
 })
 
