@@ -20,7 +20,7 @@ export interface GatedCommand {
 export interface AppendEvents {
   /** The command is in the leader's log, and not committed yet. Only called for a follower. */
   appended(index: LogIndex, term: Term): void
-  /** `backlogMs`: how long the committed command has waited for earlier ones to be applied. */
+  /** `backlogMs`: how long committed entries wait to be applied. It can be a forecast. */
   answered(backlogMs: number): void
 }
 

@@ -211,12 +211,14 @@ export class WriteLockServer {
     if (log === null || turn.awaitsFlag || this.#hasCurrentFlag()) return
     // A user who may not write must not make writes wait. The flag is only renewed for such a one.
     if (turn.holder.isReader !== false && !this.#showsFlag()) return
+    const beganAt = this.#now()
     const followsWrites = this.#parking.hasUnansweredCommands
     // After a failover, the `leave` of another kind of holder would end the next one's reservation.
     const mayBeEarly = [turn.holder.ticket, ...this.#committing].every(acceptsEarlyGrant)
     turn.appendFlag(log, mayBeEarly, (backlogMs) => {
       if (followsWrites && backlogMs !== undefined) {
-        this.#queue.recordParkedWrites(backlogMs, this.#now())
+        const writesMs = Math.min(backlogMs, this.#now() - beganAt)
+        this.#queue.recordParkedWrites(writesMs, this.#now())
       }
       this.#wakeHolders()
     })
