@@ -72,7 +72,7 @@ test('two members agree while the third is down, and the third when it has caugh
 
 /** Adds an on-disk state machine that receives no commands. */
 const withFiles: Cluster['adapt'] = (parts) => {
-  const files = { storedIndex: 0, resultBytes: 0, comparedIndex: 0, isSettled: true }
+  const files = { storedIndex: 0, resultBytes: 0, comparedIndex: 0, isSettled: true, logAccess: {} }
   const calls = {
     checkApplied() {},
     endSnapshot() {},
