@@ -1,4 +1,4 @@
-/** How an on-disk state machine takes part in what its leader appends to the log. */
+/** How an on-disk state machine influences what its leader appends to the log. */
 import type { LogIndex, ServerId, Term } from '../raft/index.ts'
 
 /** Called with the answer to a command. If it is not applied here, its outcome may be unknown. */
