@@ -216,7 +216,7 @@ export const mutantsOfWriteLock = [
   },
   {
     name: 'refused-commit-loses-write-lock',
-    file: `${lock}/server.ts`,
+    file: `${lock}/hand-over.ts`,
     replace: '!isApplied && !this.#queue.isHolder(ticket)',
     by: 'isApplied && this.#queue.isHolder(ticket)',
     bug: 'the next transaction runs before a refused commit is sent again',

@@ -1,14 +1,8 @@
-/**
- * The leader's side of the write lock: answers the clients' requests from its queue, and orders the
- * commands that enter the log. A holder's commit is followed at once by the writes that were parked
- * for it, and by the hold flag of the next holder.
- */
+/** The leader's side of the write lock: answers the clients' requests from its queue. */
 import { assert } from 'kontiki/internal/base/assert.js'
-import type { OwnLog, Submit } from 'kontiki/internal/state-machine'
+import type { Submit } from 'kontiki/internal/state-machine'
 import { ticketOfCommit } from '../engine/commands.ts'
-import { decodeParkable } from '../engine/parkable.ts'
 import type { TakeRequest, Ticket } from '../engine/requests.ts'
-import type { Runtime } from '../engine/runtime.ts'
 import { errorCodeOf } from '../engine/values.ts'
 import {
   type KeepAnswer,
@@ -16,47 +10,26 @@ import {
   packTakeAnswer,
   type TakeAnswer,
 } from './answers.ts'
-import { type Arrival, Parking } from './parking.ts'
+import { HandOver, type LockHost } from './hand-over.ts'
 import { PastHolders } from './past-holders.ts'
 import { WriteLockQueue } from './queue.ts'
 import { statsOf } from './status.ts'
-import { acceptsEarlyGrant } from './tickets.ts'
-import { askEveryMs, parkMsMax } from './timing.ts'
-import { Turn } from './turn.ts'
-
-/** What the lock needs from a server's copy of the database. */
-interface LockHost {
-  readonly runtime: Runtime
-  /** Followers answer queries too, but may not grant the write lock. */
-  isLeader(): boolean
-  /** Whether the copy has the hold flag. Throws if its file cannot be read. */
-  isHeld(): boolean
-  /** Returns the log index of the last command that the copy has applied. */
-  index(): number
-  /** Returns the server's log; null for a copy without a server. */
-  log(): OwnLog | null
-}
-
-/** Writes that take this long are worth a delay of the hand-over. */
-const slowWritesMs = 25
+import { askEveryMs } from './timing.ts'
 
 export class WriteLockServer {
   readonly #host: LockHost
   readonly #queue = new WriteLockQueue()
-  readonly #parking: Parking
+  readonly #handOver: HandOver
   readonly #pastHolders = new PastHolders()
   /** For each waiting `take` request, by ticket: the function that wakes it. */
   readonly #waitingRequests = new Map<Ticket, () => void>()
-  /** Null unless a transaction has the write lock. */
-  #turn: Turn | null = null
-  /** How many turns in a row have been long. */
-  #longTurns = 0
-  /** The tickets that have passed the lock on, and whose commits have no answer yet. */
-  readonly #committing = new Set<Ticket>()
 
   constructor(host: LockHost) {
     this.#host = host
-    this.#parking = new Parking(host.runtime)
+    this.#handOver = new HandOver(host, this.#queue, {
+      wakeHolders: () => this.#wakeHolders(),
+      reserve: () => this.#reserve(),
+    })
   }
 
   get isExclusive(): boolean {
@@ -75,13 +48,13 @@ export class WriteLockServer {
     // Every transaction sets the hold flag. If it is clear, no earlier leader's lock is still held.
     if (!this.#host.isHeld()) queue.endReservation(this.#now())
     // If the holder's flag was refused, its own would be cleared by the writes that go through.
-    if (this.#turn?.holder.ticket === ticket) this.#appendFlagIfNeeded(this.#turn)
+    this.#handOver.renewFlagOf(ticket)
     const isNew = !queue.isWaiting(ticket)
     const isHolder = queue.take({ ticket, isWrite, claim }, this.#now(), isReader)
-    this.#followQueue()
+    this.#handOver.followQueue()
     // Answer a write's first request at once, so one with a short timeout can decide to go ahead.
     const mayWait = isHolder || !isNew || (!isWrite && queue.claim === '')
-    if (!this.#mayBegin(ticket) && mayWait) await this.#waitForGrant(ticket)
+    if (!this.#handOver.mayBegin(ticket) && mayWait) await this.#waitForGrant(ticket)
     return packTakeAnswer(this.#answerTake(ticket, claim ?? ''), hasClaim)
   }
 
@@ -91,7 +64,7 @@ export class WriteLockServer {
       this.#queue.reclaim(ticket, claim, this.#now())
     }
     this.#queue.keep(ticket, this.#now())
-    this.#followQueue(ticket)
+    this.#handOver.followQueue(ticket)
     return this.#queue.isHolder(ticket) && !this.#host.isHeld() ? 'notHeld' : null
   }
 
@@ -99,19 +72,12 @@ export class WriteLockServer {
     const wasLastHolder = claim !== undefined && !this.#pastHolders.has(ticket)
     if (wasLastHolder) this.#queue.endReservation(this.#now())
     this.#queue.leave(ticket, this.#now())
-    this.#followQueue()
+    this.#handOver.followQueue()
   }
 
   /** Decides when a client's command enters the log. */
   admit(command: Uint8Array, submit: Submit): void {
-    const parkable = decodeParkable(command)
-    const turn = this.#turn
-    if (parkable !== null) this.#admitParkable({ ...parkable, whole: command, submit })
-    else if (turn !== null && this.#endsTurn(command, turn)) this.#commit(turn, command, submit)
-    else {
-      if (turn !== null) turn.isDisturbed = true
-      submit(command)
-    }
+    this.#handOver.admit(command, submit)
   }
 
   /** Must be called with each command that this copy has applied. */
@@ -141,8 +107,7 @@ export class WriteLockServer {
 
   /** Answers all waiting requests and parked commands now. Their clients ask again. */
   endWaits(): void {
-    this.#committing.clear()
-    this.#parking.clear()
+    this.#handOver.clear()
     for (const wake of this.#waitingRequests.values()) wake()
   }
 
@@ -150,126 +115,16 @@ export class WriteLockServer {
   #reserve(): void {
     this.#queue.reserve(this.#now())
     this.endWaits()
-    this.#followQueue()
-  }
-
-  #admitParkable(arrival: Arrival): void {
-    const parking = this.#parking
-    const turn = this.#turn
-    // Without the flag, as after writes have gone ahead, no write waits for the holder.
-    const isGuarded = turn !== null && (turn.awaitsFlag || this.#showsFlag())
-    if (this.#queue.isReserved || !parking.isValid(arrival.pass)) parking.refuse(arrival)
-    else if (isGuarded && turn.isLong) parking.refuse(arrival)
-    else if (turn === null ? !this.#queue.areParkedWritesDue : isGuarded) parking.park(arrival)
-    else {
-      if (turn !== null) turn.isDisturbed = true
-      parking.release()
-      parking.letThrough(arrival)
-    }
-  }
-
-  /** Whether a command is the holder's commit, and the holder will need no second attempt. */
-  #endsTurn(command: Uint8Array, { holder, isDisturbed, isLong }: Turn): boolean {
-    const { areWritesWaiting, areTransactionsWaiting, lastWritesMs } = this.#queue
-    // The commit of a long turn can be slow too, and writes must not enter the log behind it.
-    if (isDisturbed || isLong) return false
-    // As in `#releaseAtCommit`, let the last holders ask again before such writes get their turn.
-    const areWritesCostly = areWritesWaiting || lastWritesMs[0] >= slowWritesMs
-    if (areWritesCostly && !areTransactionsWaiting) return false
-    return ticketOfCommit(command) === holder.ticket
-  }
-
-  /** Submits the holder's commit, and passes the write lock on. */
-  #commit({ holder: { ticket } }: Turn, command: Uint8Array, submit: Submit): void {
-    this.#committing.add(ticket)
-    submit(command, (isApplied) => {
-      if (!this.#committing.delete(ticket)) return
-      // The client sends a refused commit again, and no other transaction may run before that.
-      if (!isApplied && !this.#queue.isHolder(ticket)) this.#reserve()
-      else this.#wakeHolders()
-    })
-    if (this.#committing.has(ticket)) this.leave(ticket, undefined)
-  }
-
-  /** Must follow each change of the queue. `renewed` is a ticket that has run before its grant. */
-  #followQueue(renewed?: Ticket): void {
-    const holder = this.#queue.transaction
-    const ended = this.#turn
-    if (holder !== (ended?.holder ?? null)) {
-      const turn = holder && new Turn(holder, this.#host.runtime)
-      this.#turn = turn
-      if (ended !== null) this.#longTurns = ended.isLong ? this.#longTurns + 1 : 0
-      if (this.#queue.areParkedWritesDue) this.#parking.release()
-      if (turn !== null && turn.holder.ticket === renewed) turn.isDisturbed = true
-      else if (turn !== null) this.#appendFlagIfNeeded(turn)
-    } else if (holder === null && this.#queue.areParkedWritesDue) this.#parking.release()
-    this.#wakeHolders()
-  }
-
-  #appendFlagIfNeeded(turn: Turn): void {
-    const log = this.#host.log()
-    if (log === null || turn.awaitsFlag || this.#hasCurrentFlag()) return
-    // A user who may not write must not make writes wait. The flag is only renewed for such a one.
-    if (turn.holder.isReader !== false && !this.#showsFlag()) return
-    const beganAt = this.#now()
-    const followsWrites = this.#parking.hasUnansweredCommands
-    // After a failover, the `leave` of another kind of holder would end the next one's reservation.
-    const mayBeEarly = [turn.holder.ticket, ...this.#committing].every(acceptsEarlyGrant)
-    turn.appendFlag(log, mayBeEarly, (backlogMs) => {
-      if (followsWrites && backlogMs !== undefined) {
-        const writesMs = Math.min(backlogMs, this.#now() - beganAt)
-        this.#queue.recordParkedWrites(writesMs, this.#now())
-      }
-      this.#wakeHolders()
-    })
-  }
-
-  /** Whether the copy has the hold flag, and all commands that a new holder must see. */
-  #hasCurrentFlag(): boolean {
-    const isBehind = this.#committing.size > 0 || this.#parking.hasUnansweredCommands
-    return !isBehind && this.#showsFlag()
-  }
-
-  #showsFlag(): boolean {
-    try {
-      return this.#host.isHeld()
-    } catch {
-      // The next query or entry reports the failure.
-      return false
-    }
-  }
-
-  /** Whether a ticket has the write lock, and its client may learn that. */
-  #mayBegin(ticket: Ticket): boolean {
-    const turn = this.#turn
-    if (!this.#queue.isHolder(ticket)) return false
-    // The trials of plain writes must see the last commit, which may create their table.
-    if (turn === null) return this.#committing.size === 0
-    return !turn.awaitsFlag || turn.earlyGrant !== null
+    this.#handOver.followQueue()
   }
 
   #answerTake(ticket: Ticket, claim: string): TakeAnswer {
-    const host = this.#host
     const queue = this.#queue
-    if (!this.#mayBegin(ticket)) {
+    if (!this.#handOver.mayBegin(ticket)) {
       return { kind: 'wait', behind: queue.claim, state: queue.state(this.#now()) }
     }
     queue.setClaim(ticket, claim)
-    const earlyGrant = this.#turn?.earlyGrant
-    if (this.#turn !== null) this.#turn.earlyGrant = null
-    // While turns or phases are long, a write would be parked in vain, and miss its phase.
-    // A single one may have met a checksum or a sync.
-    const isSlow = this.#longTurns > 1 || Math.min(...queue.lastWritesMs) >= parkMsMax
-    const isParkingUseful = host.log() !== null && !isSlow
-    return {
-      kind: 'granted',
-      index: host.index(),
-      dateMs: host.runtime.wallClock(),
-      hasHoldFlag: this.#hasCurrentFlag(),
-      areTransactionsWaiting: queue.areTransactionsWaiting,
-      pass: isParkingUseful ? this.#parking.passFor(ticket) : undefined,
-      ...earlyGrant,
-    }
+    return this.#handOver.grantFor(ticket)
   }
 
   /** Resolves when the ticket may begin, or when its client should ask again. */
@@ -289,7 +144,7 @@ export class WriteLockServer {
 
   #wakeHolders(): void {
     for (const holder of this.#queue.holders) {
-      if (this.#mayBegin(holder)) this.#waitingRequests.get(holder)?.()
+      if (this.#handOver.mayBegin(holder)) this.#waitingRequests.get(holder)?.()
     }
   }
 
