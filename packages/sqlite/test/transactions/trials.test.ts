@@ -267,3 +267,33 @@ describe('the trial of a procedure', () => {
     expect(await call([], 3000, 'helper', 'missing')).toEqual(['passed'])
   })
 })
+
+describe('the trial after an optimistic one', () => {
+  async function openOptimistic() {
+    const opened = await open()
+    await opened.clock.sleep(1)
+    await opened.begin('server')(insert, { isOptimistic: true })
+    return opened
+  }
+
+  test('runs in the same turn, so that both commits can share a message', async () => {
+    const { trials, clock, begin } = await openOptimistic()
+    const nextTurn = clock.sleep(0).then(() => 'the next turn')
+    trials.end('a/1')
+    const next = begin('server', 'a/2')(insert, { isOptimistic: true })
+    expect(await Promise.race([next, nextTurn])).toEqual([[1]])
+  })
+
+  test('follows waiting entries, also if they need two turns', async () => {
+    const { copy, clock, begin } = await openOptimistic()
+    const { apply } = Engine.prototype
+    const spy = untilTestEnds(vi.spyOn(Engine.prototype, 'apply'))
+    spy.mockImplementation(function (this: Engine, ...given) {
+      clock.nowMs += 100
+      return apply.apply(this, given)
+    })
+    const applied = copy.write(insert).then(() => copy.write(insert))
+    expect(await begin('server', 'a/2')(insert, { isOptimistic: true })).toEqual([[3]])
+    await applied
+  })
+})
