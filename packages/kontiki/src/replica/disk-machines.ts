@@ -38,6 +38,9 @@ const divergedFilesProblem = 'have entries that the leader lacks'
 /** The longest pause after a failed full snapshot, however far the election timeout has grown. */
 const failurePauseMsMax = 20_000
 
+/** The usual time for which a full snapshot is kept. A member that fetches it asks each second. */
+const keepForFetchMs = 4000
+
 export const batchCommandsMax: Limit = defineLimit('onDisk.batchCommandsMax', 256, 2)
 
 /** A batch ends with the command that exceeds this size. */
@@ -221,7 +224,7 @@ export class DiskMachines implements DiskHost {
     const isAway = known !== undefined && now > known.provenContactAt + options.electionTimeoutMaxMs
     if (isAway || known?.diskIsFull === true) return false
     this.#fullSnapshotWantedUntil = now + this.#requestLifetimeMs
-    if (peer !== null) this.noteWaitingMember()
+    if (peer !== null) this.#noteWaitingMember()
     return false
   }
 
@@ -230,8 +233,17 @@ export class DiskMachines implements DiskHost {
     this.#fullSnapshotRetryAt = 0
   }
 
-  noteWaitingMember(): void {
+  #noteWaitingMember(): void {
     this.#memberWaitsUntil = this.now() + this.#requestLifetimeMs
+  }
+
+  /**
+   * Must be called when a member asks for the state. It refuses a full snapshot that is older than
+   * its own snapshot, so a long election timeout must not delay the next one.
+   */
+  noteFetchRequest(): void {
+    this.#noteWaitingMember()
+    this.#keepSnapshotUntil = Math.min(this.#keepSnapshotUntil, this.now() + keepForFetchMs)
   }
 
   get isCopyForMember(): boolean {

@@ -25,6 +25,26 @@ test.each([
 })
 
 test.each([
+  [false, 100_000],
+  [true, 4000],
+])('with a long election timeout and a fetch (%s), a copy stays for %i ms', (isFetched, keptMs) => {
+  const state = { now: 0, options: { electionTimeoutMinMs: 5000 } }
+  const store: { latest: object | null } = { latest: null }
+  const parts = { runners: new Map(), store, state: () => state }
+  const disks = new DiskMachines(parts as unknown as Parts)
+  disks.ensureFullSnapshot(null)
+  disks.beginSnapshot(1)
+  store.latest = { lastIndex: 1, size: 1 }
+  disks.endSnapshot()
+  const isKeptAt = (now: number): boolean => {
+    state.now = now
+    if (isFetched) disks.noteFetchRequest()
+    return disks.postponesSnapshot
+  }
+  expect([0, keptMs - 1, keptMs].map(isKeptAt)).toEqual([true, true, false])
+})
+
+test.each([
   ['b', true],
   [null, false],
 ])('a copy that %s waits for is confirmed for a member: %s', (peer, isForMember) => {
