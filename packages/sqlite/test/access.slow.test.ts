@@ -48,7 +48,9 @@ test('only a user that may read the database sees the name of a transaction', as
   const purposeFor = async (user: string) => {
     const client = openClient(settingsOf(user))
     onTestFinished(() => client.close())
-    return (await client.status())[0]?.status?.machine['db.writeLockPurpose']
+    // The logins take turns, and after a second without a connection the report has no status.
+    const status = await waitFor('the status', async () => (await client.status())[0]?.status)
+    return status.machine['db.writeLockPurpose']
   }
   expect(await Promise.all(['root', 'ada', 'eve'].map(purposeFor))).toEqual([
     'the merger',
