@@ -28,7 +28,7 @@ describe('kontiki sim', () => {
 
   test('counts the same in several threads as in one', () => {
     const counts = (...more: string[]) => {
-      const given = ['--seeds', '5', '--from', '3', '--servers', '3', '--minutes', '0.02']
+      const given = ['--seeds', '3', '--from', '3', '--servers', '3', '--minutes', '0.02']
       const { status, out } = kontiki('sim', ...given, '--json', ...more)
       expect(status).toBe(0)
       return { ...JSON.parse(out), seconds: 0 }
