@@ -38,8 +38,8 @@ const divergedFilesProblem = 'have entries that the leader lacks'
 /** The longest pause after a failed full snapshot, however far the election timeout has grown. */
 const failurePauseMsMax = 20_000
 
-/** The usual time for which a full snapshot is kept. A member that fetches it asks each second. */
-const keepForFetchMs = 4000
+/** Backups and members that fetch the state ask each second, so they need a snapshot no longer. */
+const keepSnapshotMsMax = 10_000
 
 export const batchCommandsMax: Limit = defineLimit('onDisk.batchCommandsMax', 256, 2)
 
@@ -86,8 +86,8 @@ export class DiskMachines implements DiskHost {
   #fullSnapshotWantedUntil: Milliseconds = 0
   /** Until this time, the full snapshot is wanted by a member, and not only by a backup. */
   #memberWaitsUntil: Milliseconds = 0
-  /** Until this time, a new full snapshot stays the latest, so that its readers can open it. */
-  #keepSnapshotUntil: Milliseconds = 0
+  /** The time at which the last attempt to take a full snapshot has ended. */
+  #fullSnapshotAt: Milliseconds = -Infinity
   /** After a failed full snapshot, none is tried until this time. Small ones still trim the log. */
   #fullSnapshotRetryAt: Milliseconds = 0
   /** `claimDueSnapshot` returns false before this time. */
@@ -224,7 +224,7 @@ export class DiskMachines implements DiskHost {
     const isAway = known !== undefined && now > known.provenContactAt + options.electionTimeoutMaxMs
     if (isAway || known?.diskIsFull === true) return false
     this.#fullSnapshotWantedUntil = now + this.#requestLifetimeMs
-    if (peer !== null) this.#noteWaitingMember()
+    if (peer !== null) this.noteWaitingMember()
     return false
   }
 
@@ -233,17 +233,8 @@ export class DiskMachines implements DiskHost {
     this.#fullSnapshotRetryAt = 0
   }
 
-  #noteWaitingMember(): void {
+  noteWaitingMember(): void {
     this.#memberWaitsUntil = this.now() + this.#requestLifetimeMs
-  }
-
-  /**
-   * Must be called when a member asks for the state. It refuses a full snapshot that is older than
-   * its own snapshot, so a long election timeout must not delay the next one.
-   */
-  noteFetchRequest(): void {
-    this.#noteWaitingMember()
-    this.#keepSnapshotUntil = Math.min(this.#keepSnapshotUntil, this.now() + keepForFetchMs)
   }
 
   get isCopyForMember(): boolean {
@@ -277,7 +268,7 @@ export class DiskMachines implements DiskHost {
 
   /** Whether no snapshot may begin now. */
   get postponesSnapshot(): boolean {
-    if (this.#isLatestFull && this.now() < this.#keepSnapshotUntil) return true
+    if (this.#isLatestFull && this.#keepsFullSnapshot) return true
     return !this.#runners.every((runner) => runner.isSettled)
   }
 
@@ -285,7 +276,7 @@ export class DiskMachines implements DiskHost {
   claimDueSnapshot(): boolean {
     const { role, log, now, options } = this.#parts.state()
     if (this.#isTakingSnapshot || now < this.#nextSnapshotDueAt) return false
-    const isDue = this.#isLatestFull ? now >= this.#keepSnapshotUntil : this.#isFullSnapshotWanted
+    const isDue = this.#isLatestFull ? !this.#keepsFullSnapshot : this.#isFullSnapshotWanted
     if (!isDue && this.#runners.every(({ resultBytes }) => resultBytes < resultBytesMax))
       return false
     this.#nextSnapshotDueAt = now + options.electionTimeoutMaxMs
@@ -312,7 +303,7 @@ export class DiskMachines implements DiskHost {
     const pauseMs = Math.min(4 * this.#requestLifetimeMs, failurePauseMsMax)
     if (this.#isTakingSnapshot && this.wantsFiles) {
       this.#fullSnapshotWantedUntil = 0
-      this.#keepSnapshotUntil = this.now() + this.#requestLifetimeMs
+      this.#fullSnapshotAt = this.now()
       if (this.#isLatestFull) this.fullSnapshotSize = this.#parts.store?.latest?.size ?? 0
       else this.#fullSnapshotRetryAt = this.now() + pauseMs
     } else if (this.#isReplacingFull && this.#parts.store?.latest === this.#replacedSnapshot) {
@@ -357,6 +348,19 @@ export class DiskMachines implements DiskHost {
 
   get #isFullSnapshotWanted(): boolean {
     return this.now() >= this.#fullSnapshotRetryAt && this.now() < this.#fullSnapshotWantedUntil
+  }
+
+  /**
+   * Whether a new full snapshot must stay the latest, so that its readers can open it. Only the
+   * retries of an InstallSnapshot grow with the election timeout.
+   */
+  get #keepsFullSnapshot(): boolean {
+    const { role, now } = this.#parts.state()
+    const ageMs = now - this.#fullSnapshotAt
+    if (ageMs >= this.#requestLifetimeMs) return false
+    if (ageMs < keepSnapshotMsMax) return true
+    const peers = role.kind === 'leader' ? [...role.peers.values()] : []
+    return peers.some(({ install }) => install !== null)
   }
 
   get #isLatestFull(): boolean {

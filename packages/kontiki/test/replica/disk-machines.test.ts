@@ -25,10 +25,12 @@ test.each([
 })
 
 test.each([
-  [false, 100_000],
-  [true, 4000],
-])('with a long election timeout and a fetch (%s), a copy stays for %i ms', (isFetched, keptMs) => {
-  const state = { now: 0, options: { electionTimeoutMinMs: 5000 } }
+  [200, null, 4000],
+  [5000, null, 10_000],
+  [5000, {}, 100_000],
+])('with a timeout of %i ms and the install %j, a copy stays for %i ms', (ms, install, keptMs) => {
+  const role = { kind: 'leader', peers: new Map([['b', { install }]]) }
+  const state = { now: 0, role, options: { electionTimeoutMinMs: ms } }
   const store: { latest: object | null } = { latest: null }
   const parts = { runners: new Map(), store, state: () => state }
   const disks = new DiskMachines(parts as unknown as Parts)
@@ -38,7 +40,6 @@ test.each([
   disks.endSnapshot()
   const isKeptAt = (now: number): boolean => {
     state.now = now
-    if (isFetched) disks.noteFetchRequest()
     return disks.postponesSnapshot
   }
   expect([0, keptMs - 1, keptMs].map(isKeptAt)).toEqual([true, true, false])
