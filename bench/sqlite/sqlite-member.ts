@@ -1,7 +1,7 @@
 /** One of three programs with `openDatabase`. It inserts or reads when it is asked to. */
 import { createRequire } from 'node:module'
 import { join } from 'node:path'
-import { type DatabaseMember, openDatabase } from '@kontiki/sqlite'
+import { type DatabaseMember, type InteractiveTransaction, openDatabase } from '@kontiki/sqlite'
 import { answerParent, fromParent } from '../load/group.mjs'
 import { closedLoop } from '../load/loops.mjs'
 import { accountsSchema, nextAccounts, type SqlLoad } from './sql-loads.ts'
@@ -9,6 +9,13 @@ import { accountsSchema, nextAccounts, type SqlLoad } from './sql-loads.ts'
 const { place, directory, raft = {} } = fromParent<{ raft?: { adaptiveTimeoutMaxMs?: null } }>()
 const text = 'x'.repeat(200)
 let db: DatabaseMember
+
+async function transfer(tx: InteractiveTransaction, from: number, to: number): Promise<void> {
+  const source = await tx.get('SELECT balance FROM accounts WHERE id = ?', [from])
+  const balance = Number(source?.balance) - 1
+  await tx.run('UPDATE accounts SET balance = ? WHERE id = ?', [balance, from])
+  await tx.run('UPDATE accounts SET balance = balance + 1 WHERE id = ?', [to])
+}
 
 answerParent({
   async start(): Promise<void> {
@@ -28,12 +35,9 @@ answerParent({
     const options = load.optimistic ? { optimistic: true } : {}
     const operation = () => {
       const [from, to] = nextAccounts(load)
-      return db.transaction(async (tx) => {
-        const source = await tx.get('SELECT balance FROM accounts WHERE id = ?', [from])
-        const balance = Number(source?.balance) - 1
-        await tx.run('UPDATE accounts SET balance = ? WHERE id = ?', [balance, from])
-        await tx.run('UPDATE accounts SET balance = balance + 1 WHERE id = ?', [to])
-      }, options)
+      // Conflicts are counted by a callback's source, so the two workloads must not share one.
+      if (load.isOnOneRow) return db.transaction((tx) => transfer(tx, 0, to), options)
+      return db.transaction((tx) => transfer(tx, from, to), options)
     }
     return closedLoop({ ...load, operation })
   },
