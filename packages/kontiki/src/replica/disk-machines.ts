@@ -38,7 +38,7 @@ const divergedFilesProblem = 'have entries that the leader lacks'
 /** The longest pause after a failed full snapshot, however far the election timeout has grown. */
 const failurePauseMsMax = 20_000
 
-/** Backups and members that fetch the state ask each second, so they need a snapshot no longer. */
+/** Long enough for backups and state fetches, whose retries ignore the election timeout. */
 const keepSnapshotMsMax = 10_000
 
 export const batchCommandsMax: Limit = defineLimit('onDisk.batchCommandsMax', 256, 2)
