@@ -88,6 +88,7 @@ test('print, log, counters and help print their answers, and nothing else (C16, 
     server.stdout = ''
     server.type('help', 'Print', '')
     await server.says(/^raftserver: unknown command "Print"; the commands are print, log, suspend/)
+    await server.shows(/^exit\s/m)
     expect(server.stdout.match(/^\S+/gm)).toEqual([
       'print',
       'log',
