@@ -6,6 +6,7 @@ import { provideDriver } from '../../../scripts/sqlite/driver.ts'
 import { waitFor } from '../../../test/harness/waiting.ts'
 import { Database } from '../src/client/database.ts'
 import { decodeQuery } from '../src/engine/commands.ts'
+import { Connection } from '../src/engine/connection.ts'
 import { encodeError, malformed } from '../src/engine/values.ts'
 import { defineDatabase } from '../src/index.ts'
 import { HelperPool } from '../src/member/helper-pool.ts'
@@ -87,6 +88,21 @@ test('a result of many small values needs little memory, and keeps its order', a
   expect(rows.findIndex(([n], i) => n !== i + 1)).toBe(-1)
   expect(rows[0]).toEqual([1, Buffer.of(1), Buffer.of(2), Buffer.of(3)])
   expect(rows.length).toBe(150_000)
+})
+
+test.each([
+  ["n, x'01', x'02', x'03'", [128, 128], 44],
+  ['zeroblob(160)', [102, 102], 96],
+])('a chunk of the rows (%s) has few values and few bytes', (columns, chunkRows, lastRows) => {
+  const connection = new Connection(':memory:')
+  onTestFinished(() => connection.close())
+  const statement = connection.query(`
+    WITH RECURSIVE numbers (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers LIMIT 300)
+    SELECT ${columns} FROM numbers`)
+  const lengths: number[] = []
+  const takeChunk = (chunk: unknown[]) => lengths.push(chunk.length)
+  const [, rows] = connection.run(statement, [], 1e6, Infinity, takeChunk)
+  expect([lengths, rows.length]).toEqual([chunkRows, lastRows])
 })
 
 test('a large result of many small values needs little memory in a transaction too', async () => {
