@@ -22,7 +22,7 @@ export async function shrinkDatabase(db, folder) {
 
     // Try all steps on a scratch database, before any row is deleted.
     const dataDir = join(folder, `compact-check-${id}`)
-    const scratch = await openDatabase({ dataDir })
+    const scratch = await openDatabase({ dataDir, timeoutMs: 60_000 })
     try {
       await scratch.import(exportPath(id))
       await dropTables(scratch, id)
