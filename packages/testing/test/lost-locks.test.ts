@@ -68,6 +68,49 @@ describe('a lost lock', () => {
   })
 })
 
+describe('a lock whose store closes', () => {
+  test.each(['1s', '2s', '10s'])('is kept for five seconds, with a ttl of %s', async (ttl) => {
+    const { cluster, ada, bob } = open()
+    const first = hold(ada, 'job', ttl)
+    await cluster.until(() => first.lock !== null)
+    const next = hold(bob, 'job')
+    const closing = ada.close()
+    await cluster.run(4900)
+    expect(next.lock).toBeNull()
+    first.release('kept')
+    expect(await first.end).toBe('kept')
+    await closing
+    await cluster.run(200)
+    expect(next.lock).not.toBeNull()
+  })
+
+  test.each(['2s', '10s'])('is lost if the action outlasts its ttl of %s', async (ttl) => {
+    const { cluster, ada, bob } = open()
+    const holder = hold(ada, 'job', ttl)
+    await cluster.until(() => holder.lock !== null)
+    const closedAt = cluster.nowMs
+    await ada.close()
+    await bob.lock('job', () => {})
+    expect(cluster.nowMs - closedAt).toBeLessThan(11_000)
+    holder.release(7)
+    expect(await holder.end).toMatchObject({ code: 'LOCK_LOST', result: 7 })
+  })
+
+  test('is lost if its renewals do not reach the cluster', async () => {
+    const { cluster, ada, bob } = open()
+    const holder = hold(ada, 'job', '2s')
+    await cluster.until(() => holder.lock !== null)
+    cluster.partition(['ada'])
+    const closedAt = cluster.nowMs
+    const closing = ada.close()
+    await bob.lock('job', () => {})
+    holder.release(7)
+    await closing
+    expect(cluster.nowMs - closedAt).toBeLessThan(4000)
+    expect(await holder.end).toMatchObject({ code: 'LOCK_LOST', result: 7 })
+  })
+})
+
 describe('an action that deletes the prefix of its own lock', () => {
   const all = { prefix: 'cart/' }
 

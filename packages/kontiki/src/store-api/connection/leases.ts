@@ -41,13 +41,25 @@ interface LockLeaseHooks {
   readonly needsGrant: boolean
 }
 
+/** A lease that may still exist. */
+interface OpenLease {
+  readonly grant: Grant
+  readonly isForLock: boolean
+  /** Resolves when the action that uses the lease has ended; null if there is no action. */
+  used: Promise<unknown> | null
+}
+
+/** By the clock of this process, the lease cannot end before this time. */
+function expiryOf(grant: Grant): number {
+  return grant.renewedAt + grant.ttlSeconds * 1000
+}
+
 export class Leases {
   /** Receives each time until which a holder relies on its lease. Simulations check it. */
   onExtended: ((id: bigint, validUntil: number) => void) | undefined
   readonly #connection: StoreConnection
   readonly #watchStarts: WatchStartRevisions
-  /** The leases that may still exist, each with a promise for the end of its lock's action. */
-  readonly #leases = new BusyMap<Lease, Promise<unknown> | null>()
+  readonly #leases = new BusyMap<Lease, OpenLease>()
   /** The leases with a pending grant or renewal, for which a lock has already sent its keys. */
   readonly #pendingGrants = new Set<Grant>()
   readonly #spareLeases = new SpareLeases()
@@ -100,8 +112,14 @@ export class Leases {
       extended: this.onExtended,
       ended: () => this.#leases.delete(lease),
     })
-    this.#leases.set(lease, null)
+    this.#leases.set(lease, { grant, isForLock: lock !== undefined, used: null })
     return lease
+  }
+
+  /** Whether a lease may have expired. Unlike `isValid`, this also works after `close`. */
+  mayHaveExpired(lease: Lease): boolean {
+    const open = this.#leases.get(lease)
+    return open === undefined || this.#clock.now() >= expiryOf(open.grant)
   }
 
   async #grant(
@@ -198,7 +216,8 @@ export class Leases {
     const used = new Promise<void>((resolve) => {
       end = resolve
     })
-    if (this.#leases.has(lease)) this.#leases.set(lease, used)
+    const open = this.#leases.get(lease)
+    if (open !== undefined) open.used = used
     try {
       return await action()
     } finally {
@@ -214,11 +233,26 @@ export class Leases {
     const revocations = unused.map((grant) =>
       withoutRequestSpans(() => this.#revoke(grant)).catch(() => {}),
     )
-    const released = leases.map(async ([lease, used]) => {
+    const closedByMs = this.#clock.now() + lockHoldersTimeoutMs + revocationsTimeoutMs
+    const renewals = new AbortController()
+    const released = leases.map(async ([lease, { grant, isForLock, used }]) => {
+      // If a renewal fails, the lock may expire, and its call then reports the loss.
+      if (isForLock && used !== null)
+        this.#keepUntil(grant, closedByMs, renewals.signal).catch(() => {})
       await used
       revocations.push(lease.close())
     })
     await waitAtMost(this.#clock, lockHoldersTimeoutMs, Promise.all(released))
+    renewals.abort()
     await waitAtMost(this.#clock, revocationsTimeoutMs, Promise.all(revocations))
+  }
+
+  /** Renews a lease until it lasts to `untilMs`. A `Lease` stops renewing when its store closes. */
+  async #keepUntil(grant: Grant, untilMs: number, signal: AbortSignal): Promise<void> {
+    while (expiryOf(grant) < untilMs) {
+      const dueAt = grant.renewedAt + (grant.ttlSeconds * 1000) / 3
+      await this.#connection.sleep(Math.max(0, dueAt - this.#clock.now()), signal)
+      await this.#renew(grant, { signal, timeoutMs: Infinity })
+    }
   }
 }
