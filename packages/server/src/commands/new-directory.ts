@@ -127,7 +127,7 @@ function listDataFiles(path: string): string[] {
 /** The file names that `restore` and `recover` write. A retry may delete only these files. */
 const ownFilePatterns: readonly RegExp[] = [
   /^(segment-\d+\.log|snapshot-\d+\.snap|identity\.json|cluster\.json)(\.tmp)?$/,
-  /^(snapshot-received\.tmp|machines|former-members|store)$/,
+  /^(snapshot-received\.tmp|machines|former-members|store|committed)$/,
 ]
 
 function requireUsable(flag: string, path: string): void {

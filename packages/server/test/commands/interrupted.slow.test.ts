@@ -12,7 +12,7 @@ import {
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { defineDatabase } from '@kontiki/sqlite'
-import { openAdmin, openStore } from 'kontiki'
+import { defineMachine, openAdmin, openStore } from 'kontiki'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
 import { Workplace } from '../../../../test/harness/running.ts'
@@ -32,8 +32,15 @@ const restore = ['restore', 'backup', '--id', 'a', '--data-dir', 'new']
 const path = (name: string): string => join(place.folder, name)
 const remove = (name: string): void => rmSync(path(name), { recursive: true, force: true })
 
+/** `recover` also copies the replay records of such a state machine. */
+const counter = defineMachine({
+  version: 1,
+  state: () => ({ count: 0 }),
+  commands: { add: (state) => ++state.count },
+})
+
 function open(name: string, id = 'a', servers: Record<string, string> = { a: addresses.a }) {
-  const machines = { db: defineDatabase({ migrations: ['CREATE TABLE notes (note)'] }) }
+  const machines = { db: defineDatabase({ migrations: ['CREATE TABLE notes (note)'] }), counter }
   const settings = { id, servers, machines, bootstrap: true, timeoutMs: 60_000 }
   return openStore({ ...settings, dataDir: path(name), segmentBytes: 64 * 1024 })
 }
@@ -72,6 +79,7 @@ beforeAll(async () => {
   await db.all('SELECT * FROM notes')
   const admin = openAdmin({ servers: [a, b] })
   await admin.takeSnapshot(a).finally(() => admin.close())
+  await stores[0].machines.counter.commands.add()
   await db.run("INSERT INTO notes VALUES ('in the log')")
   await db.all('SELECT * FROM notes')
   await run(['backup', 'backup', '--servers', `${a},${b}`])
