@@ -215,6 +215,8 @@ export const processWarnings: Advice = {
   KONTIKI_STATE_NOT_RECORDED: `The result of \`state()\` exceeds its
     [limit](limits.md#state-machines), so later versions cannot add fields. Load large initial
     data with commands.`,
+  KONTIKI_SNAPSHOT_CONCURRENT: `In a simulated cluster, a snapshot has changed while it was read.
+    [Set \`concurrentSnapshot\`](machines.md#your-own-snapshot).`,
   KONTIKI_MIGRATION_FAILED: `A [migration](../guide/changing-a-machine.md#migrations) of a state
     machine has thrown or is not deterministic, so the new version is not active. Deploy a corrected
     program, or roll back.`,

@@ -22,7 +22,7 @@ messages can change. Its \`outcome\` says whether a failed write was applied, an
 can repeat the write: see [guarantees](../guide/guarantees.md#when-a-call-fails).`
 
 const aboutProcessWarnings = `These mistakes do not stop a program. Each causes one
-[warning of the process](https://nodejs.org/api/process.html#event-warning), which Node prints to
+[process warning](https://nodejs.org/api/process.html#event-warning), which Node prints to
 standard error.`
 
 const aboutServerWarnings = `A server emits [the event \`warning\`](api.md#serverevents).
@@ -123,9 +123,9 @@ export function errorsPage(): string {
     usualTable(),
     '## Errors',
     ...classes.flatMap(describe),
-    '## Warnings of the process',
+    '## Process warnings',
     aboutProcessWarnings,
-    warningTable('the process', processWarnings, /\bwarn\w*\(\s*'(KONTIKI_\w+)'/g),
+    warningTable('the process', processWarnings, /\bwarn\w*(?:\?\.)?\(\s*'(KONTIKI_\w+)'/g),
     '## Warnings of a server',
     aboutServerWarnings,
     warningTable('a server', serverWarnings, /\.warn\(\s*'([A-Z_]+)'/g),
