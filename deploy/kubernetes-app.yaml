@@ -121,7 +121,7 @@ spec:
     metadata:
       labels: { app: app }
     spec:
-      # The program finishes its requests, and then store.close() can take 20 seconds.
+      # The program finishes its requests, and then store.close() can take 45 seconds.
       terminationGracePeriodSeconds: 60
       # As process 1, Node would ignore a SIGTERM that arrives while the program is still loading.
       shareProcessNamespace: true

@@ -117,7 +117,7 @@ const defaultSizes: StoreSizes = { blockUnits: blockUnitsMax, leafKeys: leafKeys
 
 /**
  * Servers of different versions can be in one cluster while it is upgraded. A new command or rule
- * needs a new version here, and has no effect until `features.active` has it.
+ * needs a new name here, and has no effect until `features.active` has it.
  */
 const storeFeatures: Features = {
   version: 1,
