@@ -1,5 +1,5 @@
 /** Locks that end while their action runs, in simulated time. */
-import type { LockHandle } from 'kontiki'
+import { KontikiError, type LockHandle } from 'kontiki'
 import { RemoteConnection } from 'kontiki/internal/store-api'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { SimulatedProgram } from '../src/simulated-program.ts'
@@ -94,6 +94,45 @@ describe('a lock whose store closes', () => {
     expect(cluster.nowMs - closedAt).toBeLessThan(11_000)
     holder.release(7)
     expect(await holder.end).toMatchObject({ code: 'LOCK_LOST', result: 7 })
+  })
+
+  test('is lost if its key is deleted meanwhile', async () => {
+    const { cluster, ada, bob } = open()
+    const holder = hold(ada, 'job')
+    await cluster.until(() => holder.lock !== null)
+    const closing = ada.close()
+    await bob.delete({ prefix: 'job/' })
+    holder.release(7)
+    await closing
+    expect(await holder.end).toMatchObject({ code: 'LOCK_LOST', result: 7 })
+  })
+
+  test('is renewed at the usual rate, also after a failed renewal', async () => {
+    const { cluster, ada } = open()
+    const holder = hold(ada, 'job', '3s')
+    await cluster.until(() => holder.lock !== null)
+    const ask = vi.spyOn(RemoteConnection.prototype, 'ask')
+    onTestFinished(() => ask.mockRestore())
+    ask.mockRejectedValueOnce(new KontikiError('OVERLOADED', 'notApplied', 'too many requests'))
+    await ada.close()
+    holder.release('kept')
+    expect(await holder.end).toBe('kept')
+    const renewals = ask.mock.calls.filter(([query]) => query.kind === 'renewLease')
+    // At most one for each of the five seconds, and the one that has failed.
+    expect(renewals.length).toBeLessThanOrEqual(6)
+  })
+
+  test('of an election is kept too', async () => {
+    const { cluster, ada, bob } = open()
+    const elected: string[] = []
+    const lead = (name: string) => () => new Promise(() => elected.push(name))
+    void ada.election('job').run(lead('ada'), { ttl: '1s' })
+    await cluster.until(() => elected.length > 0)
+    void bob.election('job').run(lead('bob'))
+    await ada.close()
+    expect(elected).toEqual(['ada'])
+    await cluster.run(2500)
+    expect(elected).toEqual(['ada', 'bob'])
   })
 
   test('is lost if its renewals do not reach the cluster', async () => {

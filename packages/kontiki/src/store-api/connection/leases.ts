@@ -12,6 +12,7 @@ import { StoreError } from './errors.ts'
 import { lockLeaseId } from './internal-keys.ts'
 import { LateRevocations } from './late-revocations.ts'
 import { Lease } from './lease.ts'
+import { isTemporary } from './retry.ts'
 import { type Grant, needsRenewal, SpareLeases } from './spare-leases.ts'
 import type { WatchStartRevisions } from './watch-start-revisions.ts'
 
@@ -236,7 +237,7 @@ export class Leases {
     const closedByMs = this.#clock.now() + lockHoldersTimeoutMs + revocationsTimeoutMs
     const renewals = new AbortController()
     const released = leases.map(async ([lease, { grant, isForLock, used }]) => {
-      // If a renewal fails, the lock may expire, and its call then reports the loss.
+      // If the renewals fail, the lock may expire, and its call then reports the loss.
       if (isForLock && used !== null)
         this.#keepUntil(grant, closedByMs, renewals.signal).catch(() => {})
       await used
@@ -249,10 +250,16 @@ export class Leases {
 
   /** Renews a lease until it lasts to `untilMs`. A `Lease` stops renewing when its store closes. */
   async #keepUntil(grant: Grant, untilMs: number, signal: AbortSignal): Promise<void> {
+    const ttlMs = grant.ttlSeconds * 1000
     while (expiryOf(grant) < untilMs) {
-      const dueAt = grant.renewedAt + (grant.ttlSeconds * 1000) / 3
+      const dueAt = grant.renewedAt + ttlMs / 3
       await this.#connection.sleep(Math.max(0, dueAt - this.#clock.now()), signal)
-      await this.#renew(grant, { signal, timeoutMs: Infinity })
+      try {
+        await this.#renew(grant, { signal, timeoutMs: Infinity })
+      } catch (error) {
+        if (error instanceof StoreError || !isTemporary(error)) throw error
+        await this.#connection.sleep(ttlMs / 20, signal)
+      }
     }
   }
 }

@@ -342,7 +342,7 @@ class LockAttempt {
       if (!lease.isValid) {
         // Closing the store aborts the lease's signal, but the lock remains until it expires.
         const endedByClose = closed.aborted && lease.signal.reason === closed.reason
-        return endedByClose && !leases.mayHaveExpired(lease)
+        if (!endedByClose || leases.mayHaveExpired(lease)) return false
       }
       // The watch may not have reported a deletion yet, as when the holder blocked the event loop.
       return await this.#confirmKeysExist(requestTimeoutMinMs).then(
