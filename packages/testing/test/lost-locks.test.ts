@@ -84,7 +84,7 @@ describe('a lock whose store closes', () => {
     expect(next.lock).not.toBeNull()
   })
 
-  test.each(['2s', '10s'])('is lost if the action outlasts its ttl of %s', async (ttl) => {
+  test.each(['2s', '10s'])('expires after its ttl of %s, and still resolves', async (ttl) => {
     const { cluster, ada, bob } = open()
     const holder = hold(ada, 'job', ttl)
     await cluster.until(() => holder.lock !== null)
@@ -93,30 +93,20 @@ describe('a lock whose store closes', () => {
     await bob.lock('job', () => {})
     expect(cluster.nowMs - closedAt).toBeLessThan(11_000)
     holder.release(7)
-    expect(await holder.end).toMatchObject({ code: 'LOCK_LOST', result: 7 })
-  })
-
-  test('is lost if its key is deleted meanwhile', async () => {
-    const { cluster, ada, bob } = open()
-    const holder = hold(ada, 'job')
-    await cluster.until(() => holder.lock !== null)
-    const closing = ada.close()
-    await bob.delete({ prefix: 'job/' })
-    holder.release(7)
-    await closing
-    expect(await holder.end).toMatchObject({ code: 'LOCK_LOST', result: 7 })
+    expect(await holder.end).toBe(7)
   })
 
   test('is renewed at the usual rate, also after a failed renewal', async () => {
-    const { cluster, ada } = open()
+    const { cluster, ada, bob } = open()
     const holder = hold(ada, 'job', '3s')
     await cluster.until(() => holder.lock !== null)
+    const next = hold(bob, 'job')
+    await cluster.run(200)
     const ask = vi.spyOn(RemoteConnection.prototype, 'ask')
     onTestFinished(() => ask.mockRestore())
     ask.mockRejectedValueOnce(new KontikiError('OVERLOADED', 'notApplied', 'too many requests'))
     await ada.close()
-    holder.release('kept')
-    expect(await holder.end).toBe('kept')
+    expect(next.lock).toBeNull()
     const renewals = ask.mock.calls.filter(([query]) => query.kind === 'renewLease')
     // At most one for each of the five seconds, and the one that has failed.
     expect(renewals.length).toBeLessThanOrEqual(6)
@@ -135,7 +125,7 @@ describe('a lock whose store closes', () => {
     expect(elected).toEqual(['ada', 'bob'])
   })
 
-  test('is lost if its renewals do not reach the cluster', async () => {
+  test('does not delay the close if its renewals do not reach the cluster', async () => {
     const { cluster, ada, bob } = open()
     const holder = hold(ada, 'job', '2s')
     await cluster.until(() => holder.lock !== null)
@@ -146,7 +136,6 @@ describe('a lock whose store closes', () => {
     holder.release(7)
     await closing
     expect(cluster.nowMs - closedAt).toBeLessThan(4000)
-    expect(await holder.end).toMatchObject({ code: 'LOCK_LOST', result: 7 })
   })
 })
 

@@ -117,12 +117,6 @@ export class Leases {
     return lease
   }
 
-  /** Whether a lease may have expired. Unlike `isValid`, this also works after `close`. */
-  mayHaveExpired(lease: Lease): boolean {
-    const open = this.#leases.get(lease)
-    return open === undefined || this.#clock.now() >= expiryOf(open.grant)
-  }
-
   async #grant(
     ttlSeconds: number,
     lock: LockLeaseHooks | undefined,
@@ -237,7 +231,7 @@ export class Leases {
     const closedByMs = this.#clock.now() + lockHoldersTimeoutMs + revocationsTimeoutMs
     const renewals = new AbortController()
     const released = leases.map(async ([lease, { grant, isForLock, used }]) => {
-      // If the renewals fail, the lock may expire, and its call then reports the loss.
+      // If the renewals fail, the lock may expire. Its signal has aborted already.
       if (isForLock && used !== null)
         this.#keepUntil(grant, closedByMs, renewals.signal).catch(() => {})
       await used

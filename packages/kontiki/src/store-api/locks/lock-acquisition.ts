@@ -339,11 +339,9 @@ class LockAttempt {
         const [{ status }] = await Promise.allSettled([this.#confirmKeysExist(requestTimeoutMinMs)])
         if (status === 'fulfilled') return true
       }
-      if (!lease.isValid) {
-        // Closing the store aborts the lease's signal, but the lock remains until it expires.
-        const endedByClose = closed.aborted && lease.signal.reason === closed.reason
-        if (!endedByClose || leases.mayHaveExpired(lease)) return false
-      }
+      // A lease that ended because the store was closed does not count as a lost lock, even if it
+      // has expired since. Released programs rely on that.
+      if (!lease.isValid) return closed.aborted && lease.signal.reason === closed.reason
       // The watch may not have reported a deletion yet, as when the holder blocked the event loop.
       return await this.#confirmKeysExist(requestTimeoutMinMs).then(
         () => true,
