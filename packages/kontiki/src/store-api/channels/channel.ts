@@ -58,8 +58,8 @@ export class Channel<Message = unknown> {
 
   /**
    * Sends a message to all subscribers, and resolves when a majority has stored it. The messages of
-   * one store arrive in the order of the calls, even if you do not await them. Messages that wait
-   * share a write.
+   * one store to one channel arrive in the order of the calls, even if you do not await them.
+   * Messages that wait share a write.
    *
    * @example
    * ```ts
