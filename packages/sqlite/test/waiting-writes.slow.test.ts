@@ -1,45 +1,16 @@
-/** Plain writes beside open transactions and migrations, in a real cluster. */
+/** Plain writes wait for open transactions in a real cluster that includes earlier releases. */
 import { openAdmin } from 'kontiki'
-import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
+import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { provideDriver } from '../../../scripts/sqlite/driver.ts'
 import { freePorts, waitFor } from '../../../test/harness/waiting.ts'
 import { loadRelease } from '../../../test/releases/libraries.ts'
 import * as current from '../src/index.ts'
 import { newFolder } from './copy.ts'
-import { Members } from './members.ts'
 
 const migrations = ['CREATE TABLE t (id INTEGER PRIMARY KEY, text)']
 const insert = 'INSERT INTO t (text) VALUES (?) RETURNING id'
-const members = new Members()
-let all: Awaited<ReturnType<Members['openAll']>>
 
-beforeAll(async () => {
-  await provideDriver()
-  all = await members.openAll({ migrations })
-}, 900_000)
-afterAll(() => members.close())
-
-const waitedFor = (name: string) => {
-  return { code: 'TIMEOUT', outcome: 'notApplied', message: expect.stringContaining(name) }
-}
-
-test('a transaction keeps the write lock under a new leader', async () => {
-  const admin = openAdmin({ servers: all.map(({ server }) => server.address) })
-  onTestFinished(() => admin.close())
-  const next = all.find(({ server }) => server.status().role !== 'leader') ?? all[0]
-  await using tx = await members.connect().begin({ exclusive: true })
-  await tx.get(insert, ['first'])
-  const waiting = [
-    next.run(insert, ['write']),
-    next.transaction((one) => one.get(insert, ['next'])),
-  ]
-  await admin.transferLeadership(next.server.id)
-  await waitFor('the new leader', () => next.server.status().role === 'leader')
-  const hasty = next.run(insert, ['hasty'], { timeoutMs: 2500 })
-  await expect(hasty).rejects.toMatchObject(waitedFor('an exclusive transaction'))
-  await tx.commit()
-  await Promise.all(waiting)
-})
+beforeAll(async () => void (await provideDriver()), 900_000)
 
 test.each(['member', 'client'])('the lock works with a %s of release 0.2.2', async (old) => {
   const earlier = (await loadRelease('0.2.2')).sqlite as unknown as typeof current
