@@ -1,11 +1,11 @@
 /** The transactions of the libSQL handler are atomic, and its streams leave nothing behind. */
 import { KontikiError } from 'kontiki'
-import { beforeAll, expect, onTestFinished, test, vi } from 'vitest'
+import { beforeAll, expect, test, vi } from 'vitest'
 import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
-import { clockOf } from '../../src/client/statements.ts'
-import { streamIdleMs, streamsMax } from '../../src/hrana/limits.ts'
+import { streamsMax } from '../../src/hrana/limits.ts'
 import { type Database, SqlError } from '../../src/index.ts'
 import { libsqlHandler } from '../../src/libsql.ts'
+import { watchExpiries } from './expiries.ts'
 import { close, column, execute, post, RawStream, start, transactionBatch } from './hrana.ts'
 
 beforeAll(async () => void (await provideDriver()), 900_000)
@@ -135,10 +135,9 @@ test('a baton works once, and only on its handler', async () => {
 
 test('an abandoned stream expires, and frees even an exclusive write lock', async () => {
   const { db, stream } = await start(schema, { exclusive: true })
-  const after = vi.spyOn(clockOf(db), 'after')
-  onTestFinished(() => after.mockRestore())
+  const expiries = watchExpiries(db)
   await stream.codes('BEGIN', insert(1))
-  after.mock.calls.findLast(([ms, , isBackground]) => ms === streamIdleMs && isBackground)?.[1]()
+  for (const expire of expiries) expire()
   await db.run(insert(2))
   await expect(stream.codes('COMMIT')).rejects.toMatchObject({ code: 'STREAM_EXPIRED' })
   expect(await stored(db)).toEqual([2])
@@ -175,26 +174,14 @@ test('at the limit, a new stream displaces an idle one, but never a transaction'
 
 test('a closed stream leaves no timer, and does not count towards the limit', async () => {
   const { db, handler, stream } = await start(schema)
-  const clock = clockOf(db)
-  const after = clock.after.bind(clock)
-  const timers = new Set<object>()
-  const spy = vi.spyOn(clock, 'after').mockImplementation((ms, callback, isBackground) => {
-    const cancel = after(ms, callback, isBackground)
-    if (ms !== streamIdleMs || !isBackground) return cancel
-    timers.add(cancel)
-    return () => {
-      timers.delete(cancel)
-      cancel()
-    }
-  })
-  onTestFinished(() => spy.mockRestore())
+  const expiries = watchExpiries(db)
   await stream.send()
   for (let i = 0; i < streamsMax; i++) {
     const other = new RawStream(handler)
     await other.send()
     await other.send(close)
   }
-  expect.soft(timers.size).toBe(1)
+  expect.soft(expiries.size).toBe(1)
   expect(await stream.send(close)).toEqual([close])
 })
 
@@ -224,10 +211,9 @@ test('PRAGMA foreign_keys outlasts only a connection that has sent nothing else'
 
 test('PRAGMA foreign_keys ends with a stream that expires', async () => {
   const { db, handler, stream } = await start(family)
-  const after = vi.spyOn(clockOf(db), 'after')
-  onTestFinished(() => after.mockRestore())
+  const expiries = watchExpiries(db)
   await stream.codes('PRAGMA foreign_keys = OFF')
-  after.mock.calls.findLast(([ms, , isBackground]) => ms === streamIdleMs && isBackground)?.[1]()
+  for (const expire of expiries) expire()
   await expect(stream.send()).rejects.toMatchObject({ code: 'STREAM_EXPIRED' })
   expect(await new RawStream(handler).codes('DELETE FROM parents')).toEqual(['ok'])
   expect(await column(db, 'SELECT * FROM children')).toEqual([])
