@@ -182,22 +182,22 @@ export const mutantsOfTransactions = [
 
 const lock = `${sqlite}/write-lock`
 const lockTests = ['packages/sqlite/test/transactions/write-lock.test.ts']
-const handOverTests = ['packages/sqlite/test/write-lock/hand-over.test.ts']
-const queueTests = ['packages/sqlite/test/write-lock/queue.test.ts']
+const handOverTests = ['packages/sqlite/test/write-lock/leader/hand-over.test.ts']
+const queueTests = ['packages/sqlite/test/write-lock/leader/queue.test.ts']
 
 /** @type {import('./list.mjs').Mutant[]} */
 export const mutantsOfWriteLock = [
   {
     name: 'parked-write-overtakes',
-    file: `${lock}/write-attempts.ts`,
+    file: `${lock}/client/write-attempts.ts`,
     replace: 'if (this.#inFlight > 0) return\n',
     by: '',
     bug: 'a parked write is applied before an earlier write that the leader has rejected',
-    tests: ['packages/sqlite/test/write-lock/write-attempts.test.ts'],
+    tests: ['packages/sqlite/test/write-lock/client/write-attempts.test.ts'],
   },
   {
     name: 'write-overtakes-migration',
-    file: `${lock}/waiting-writes.ts`,
+    file: `${lock}/client/waiting-writes.ts`,
     replace: "this.#isOverdue && this.#exclusiveName === ''",
     by: 'this.#isOverdue',
     bug: 'a write goes ahead of an exclusive transaction, which then has a conflict',
@@ -205,7 +205,7 @@ export const mutantsOfWriteLock = [
   },
   {
     name: 'new-leader-forgets-write-lock',
-    file: `${lock}/server.ts`,
+    file: `${lock}/leader/server.ts`,
     replace: 'this.#queue.reserve(this.#now())',
     by: '',
     bug: 'a new leader grants the write lock while an earlier transaction is still open',
@@ -213,7 +213,7 @@ export const mutantsOfWriteLock = [
   },
   {
     name: 'write-lock-granted-twice',
-    file: `${lock}/queue.ts`,
+    file: `${lock}/leader/queue.ts`,
     replace: "this.#state.kind !== 'reserved' && this.#holders.size === 0",
     by: "this.#state.kind !== 'reserved' && this.#holders.size <= 1",
     bug: 'two transactions have the write lock at once',
@@ -221,7 +221,7 @@ export const mutantsOfWriteLock = [
   },
   {
     name: 'write-lock-holder-keeps-waiting',
-    file: `${lock}/queue.ts`,
+    file: `${lock}/leader/queue.ts`,
     replace: '    this.#stopWaiting(decoded.ticket)\n',
     by: '',
     bug: 'a ticket stays in the queue after its grant',
@@ -229,7 +229,7 @@ export const mutantsOfWriteLock = [
   },
   {
     name: 'write-lock-renewed-after-leave',
-    file: `${lock}/transaction-lock.ts`,
+    file: `${lock}/client/transaction-lock.ts`,
     replace: '    this.#stopRenewing()\n',
     by: '',
     bug: 'a transaction that has ended keeps renewing the write lock',
@@ -237,7 +237,7 @@ export const mutantsOfWriteLock = [
   },
   {
     name: 'write-lock-never-released',
-    file: `${lock}/transaction-lock.ts`,
+    file: `${lock}/client/transaction-lock.ts`,
     replace: '    this.#release(claim)\n',
     by: '    void claim\n',
     bug: 'a transaction leaves the write lock to expire, and its client keeps the ticket',
@@ -245,7 +245,7 @@ export const mutantsOfWriteLock = [
   },
   {
     name: 'silent-holder-keeps-write-lock',
-    file: `${lock}/queue.ts`,
+    file: `${lock}/leader/queue.ts`,
     replace: 'if (this.#nowMs >= holder.expiresAt) this.#dropClientOf(holder)',
     by: 'void holder',
     bug: 'a client that crashes with the write lock blocks all transactions',
@@ -253,7 +253,7 @@ export const mutantsOfWriteLock = [
   },
   {
     name: 'write-lock-reclaimed-from-holder',
-    file: `${lock}/queue.ts`,
+    file: `${lock}/leader/queue.ts`,
     replace: "if (this.#state.kind === 'free') this.#grantAlone(decodeTicket(ticket))",
     by: 'if (!this.isHolder(ticket)) this.#grantAlone(decodeTicket(ticket))',
     bug: 'the late renewal of a former holder takes the write lock from its holder',
@@ -261,7 +261,7 @@ export const mutantsOfWriteLock = [
   },
   {
     name: 'transaction-overtakes-own-write',
-    file: `${lock}/queue.ts`,
+    file: `${lock}/leader/queue.ts`,
     replace: 'return this.#yieldsToWrites(next) ? null : next',
     by: 'return next',
     bug: 'a transaction misses a write that its program has called earlier',
@@ -269,7 +269,7 @@ export const mutantsOfWriteLock = [
   },
   {
     name: 'write-lock-without-hold-flag',
-    file: `${lock}/acquisition.ts`,
+    file: `${lock}/client/acquisition.ts`,
     replace: 'if (answer.hasHoldFlag || request.isWrite) return answer',
     by: 'if (request.ticket !== "") return answer',
     bug: 'plain writes do not wait for a transaction, which then has a conflict',
@@ -277,7 +277,7 @@ export const mutantsOfWriteLock = [
   },
   {
     name: 'early-grant-outlasts-its-term',
-    file: `${lock}/acquisition.ts`,
+    file: `${lock}/client/acquisition.ts`,
     replace: 'copy.term() === grant.earlyTerm && ',
     by: '',
     bug: 'a transaction begins although the commit before it was lost, and will be sent again',
@@ -285,7 +285,7 @@ export const mutantsOfWriteLock = [
   },
   {
     name: 'refused-commit-loses-write-lock',
-    file: `${lock}/hand-over.ts`,
+    file: `${lock}/leader/hand-over.ts`,
     replace: '!isApplied && !this.#queue.isHolder(ticket)',
     by: 'isApplied && this.#queue.isHolder(ticket)',
     bug: 'the next transaction runs before a refused commit is sent again',
@@ -293,7 +293,7 @@ export const mutantsOfWriteLock = [
   },
   {
     name: 'pass-outlasts-refusal',
-    file: `${lock}/parking.ts`,
+    file: `${lock}/leader/parking.ts`,
     replace: "return pass === '' || this.#passes.get(clientOf(pass)) === pass",
     by: "return pass === '' || !this.#passes.has(pass)",
     bug: 'a write overtakes an earlier one of its client that was refused',
@@ -301,7 +301,7 @@ export const mutantsOfWriteLock = [
   },
   {
     name: 'write-lock-passed-on-at-conflict',
-    file: `${lock}/server.ts`,
+    file: `${lock}/leader/server.ts`,
     replace: 'if (errorCodeOf(result) === null) this.leave(ticket, undefined)',
     by: 'this.leave(ticket, undefined)',
     bug: 'a holder that repeats its commit with new counters has lost the write lock',

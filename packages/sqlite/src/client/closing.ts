@@ -1,6 +1,6 @@
 /** Gives up a closing client's write lock and its places in the queue, before their leases end. */
 import { KontikiError } from 'kontiki'
-import { leaseMs } from '../write-lock/timing.ts'
+import { leaseMs } from '../write-lock/protocol/timing.ts'
 import { holdWrites } from './lock-link.ts'
 import { ask, type Route, startDeadline } from './route.ts'
 

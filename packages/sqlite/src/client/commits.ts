@@ -4,7 +4,7 @@ import type { Correction } from '../engine/commands.ts'
 import { encodeParkable } from '../engine/parkable.ts'
 import { pieceBytes } from '../engine/pieces.ts'
 import { decodeResponse } from '../engine/values.ts'
-import type { TransactionLock } from '../write-lock/transaction-lock.ts'
+import type { TransactionLock } from '../write-lock/client/transaction-lock.ts'
 import { isRefusedParking, type Route, startDeadline } from './route.ts'
 
 /** Resolves with the counters that have changed since the trial, if any. */

@@ -3,7 +3,7 @@ import { KontikiError, type OperationSettings } from 'kontiki'
 import { withoutRequestSpans } from 'kontiki/internal/library'
 import type { Ticket } from '../engine/requests.ts'
 import { decodeResponse, encode } from '../engine/values.ts'
-import type { LockLink } from '../write-lock/link.ts'
+import type { LockLink } from '../write-lock/client/link.ts'
 import type { CopyLag } from './copy-lag.ts'
 import { ask, latestIndex, type Route, startDeadline } from './route.ts'
 

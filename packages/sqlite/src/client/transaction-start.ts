@@ -2,8 +2,8 @@
 import { checkSwitch } from 'kontiki/internal/base/options.js'
 import type { Deadline } from 'kontiki/internal/library'
 import { SqlError } from '../engine/errors.ts'
-import type { WriteLockClient } from '../write-lock/client.ts'
-import type { TransactionLock, WriteLockSettings } from '../write-lock/transaction-lock.ts'
+import type { WriteLockClient } from '../write-lock/client/client.ts'
+import type { TransactionLock, WriteLockSettings } from '../write-lock/client/transaction-lock.ts'
 import { isUnknownToServer } from './route.ts'
 import type { TransactionCallbackSettings, TransactionSettings } from './transaction.ts'
 

@@ -3,8 +3,8 @@
  * estimated or tried. Only a write whose time has no bound is overtaken, because it may never end.
  */
 import { Fifo } from 'kontiki/internal/base/fifo.js'
-import type { WriteLockClient } from '../write-lock/client.ts'
-import type { WaitingWrite } from '../write-lock/waiting-writes.ts'
+import type { WriteLockClient } from '../write-lock/client/client.ts'
+import type { WaitingWrite } from '../write-lock/client/waiting-writes.ts'
 
 /** How long a write waits behind an unbounded write before it overtakes that write. */
 const overtakeAfterMs = 2000

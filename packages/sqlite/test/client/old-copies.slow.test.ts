@@ -11,7 +11,7 @@ import type { Procedures } from '../../src/engine/procedures.ts'
 import { realRuntime } from '../../src/engine/runtime.ts'
 import { encode } from '../../src/engine/values.ts'
 import { RepairableReads } from '../../src/member/repairable-reads.ts'
-import { leaseMs } from '../../src/write-lock/timing.ts'
+import { leaseMs } from '../../src/write-lock/protocol/timing.ts'
 import { Copy } from '../copy.ts'
 
 beforeAll(async () => void (await provideDriver()), 900_000)

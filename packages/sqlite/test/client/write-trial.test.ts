@@ -8,7 +8,7 @@ import { WriteTrial } from '../../src/client/write-trial.ts'
 import { SqlError } from '../../src/engine/errors.ts'
 import type { TrialRequest } from '../../src/engine/requests.ts'
 import { encode, malformed } from '../../src/engine/values.ts'
-import { WriteLockClient } from '../../src/write-lock/client.ts'
+import { WriteLockClient } from '../../src/write-lock/client/client.ts'
 import { SimulatedClock } from '../clock.ts'
 
 interface Story {

@@ -1,20 +1,20 @@
 /** The leader's side of the write lock: answers the clients' requests from its queue. */
 import { assert } from 'kontiki/internal/base/assert.js'
 import type { Submit } from 'kontiki/internal/state-machine'
-import { ticketOfCommit } from '../engine/commands.ts'
-import type { TakeRequest, Ticket } from '../engine/requests.ts'
-import { errorCodeOf } from '../engine/values.ts'
+import { ticketOfCommit } from '../../engine/commands.ts'
+import type { TakeRequest, Ticket } from '../../engine/requests.ts'
+import { errorCodeOf } from '../../engine/values.ts'
 import {
   type KeepAnswer,
   type PackedTakeAnswer,
   packTakeAnswer,
   type TakeAnswer,
-} from './answers.ts'
+} from '../protocol/answers.ts'
+import { statsOf } from '../protocol/status.ts'
+import { askEveryMs } from '../protocol/timing.ts'
 import { HandOver, type LockHost } from './hand-over.ts'
 import { PastHolders } from './past-holders.ts'
 import { WriteLockQueue } from './queue.ts'
-import { statsOf } from './status.ts'
-import { askEveryMs } from './timing.ts'
 
 export class WriteLockServer {
   readonly #host: LockHost
@@ -92,7 +92,7 @@ export class WriteLockServer {
   }
 
   /**
-   * Passes the write lock on when this copy has applied the commit of a disturbed or long turn,
+   * Passes the write lock on when this copy has applied the commit of a disturbed or long tenure,
    * without waiting for the `leave`. The next grant names this copy's index, and so that commit.
    */
   #releaseAtCommit(command: Uint8Array, result: Uint8Array): void {

@@ -3,11 +3,11 @@
  * pass, the leader parks them while a transaction has the lock. Without one, the hold flag rejects
  * them. A write of one kind could overtake one of the other, so the kinds are never mixed.
  */
-import type { Parkable } from '../engine/parkable.ts'
-import { pieceBytes } from '../engine/pieces.ts'
-import type { Runtime } from '../engine/runtime.ts'
-import type { Grant } from './answers.ts'
-import { passFreshMs } from './timing.ts'
+import type { Parkable } from '../../engine/parkable.ts'
+import { pieceBytes } from '../../engine/pieces.ts'
+import type { Runtime } from '../../engine/runtime.ts'
+import type { Grant } from '../protocol/answers.ts'
+import { passFreshMs } from '../protocol/timing.ts'
 
 /**
  * Further writes wait for the lock in their client. Parked writes count against the client's limits

@@ -1,14 +1,17 @@
 /** The leader's side of the write lock, under any requests that a client can send. */
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { isUnknownToServer } from '../../src/client/route.ts'
-import { SqlError } from '../../src/engine/errors.ts'
-import { decodeRequest } from '../../src/engine/requests.ts'
-import { encode } from '../../src/engine/values.ts'
-import { type PackedTakeAnswer, unpackTakeAnswer } from '../../src/write-lock/answers.ts'
-import { WriteLockServer } from '../../src/write-lock/server.ts'
-import { askEveryMs, leaseMs } from '../../src/write-lock/timing.ts'
-import { SimulatedClock } from '../clock.ts'
+import { isUnknownToServer } from '../../../src/client/route.ts'
+import { SqlError } from '../../../src/engine/errors.ts'
+import { decodeRequest } from '../../../src/engine/requests.ts'
+import { encode } from '../../../src/engine/values.ts'
+import { WriteLockServer } from '../../../src/write-lock/leader/server.ts'
+import {
+  type PackedTakeAnswer,
+  unpackTakeAnswer,
+} from '../../../src/write-lock/protocol/answers.ts'
+import { askEveryMs, leaseMs } from '../../../src/write-lock/protocol/timing.ts'
+import { SimulatedClock } from '../../clock.ts'
 
 const step = fc.record({
   kind: fc.constantFrom('take', 'take', 'take', 'keep', 'leave', 'role', 'flag', 'pause'),

@@ -8,11 +8,11 @@
  * transaction at most, because they would soon go ahead without the lock, and cause a conflict.
  */
 import { assert } from 'kontiki/internal/base/assert.js'
-import type { TakeRequest, Ticket } from '../engine/requests.ts'
+import type { TakeRequest, Ticket } from '../../engine/requests.ts'
+import type { WriteLockState } from '../protocol/status.ts'
+import { type DecodedTicket, decodeTicket } from '../protocol/tickets.ts'
+import { askEveryMs, leaseMs, reservationMs } from '../protocol/timing.ts'
 import { HoldTimes } from './hold-times.ts'
-import type { WriteLockState } from './status.ts'
-import { type DecodedTicket, decodeTicket } from './tickets.ts'
-import { askEveryMs, leaseMs, reservationMs } from './timing.ts'
 
 /**
  * After a phase of writes, transactions go first for this multiple of its duration, up to a limit.

@@ -7,11 +7,11 @@
  */
 import { assert } from 'kontiki/internal/base/assert.js'
 import type { Submit } from 'kontiki/internal/state-machine'
-import type { Parkable } from '../engine/parkable.ts'
-import type { Ticket } from '../engine/requests.ts'
-import type { Runtime } from '../engine/runtime.ts'
-import { clientOf } from './tickets.ts'
-import { parkMsMax } from './timing.ts'
+import type { Parkable } from '../../engine/parkable.ts'
+import type { Ticket } from '../../engine/requests.ts'
+import type { Runtime } from '../../engine/runtime.ts'
+import { clientOf } from '../protocol/tickets.ts'
+import { parkMsMax } from '../protocol/timing.ts'
 
 /** A command beyond these limits is refused, and a client without a pass takes the lock. */
 const parkedMax = 4096

@@ -1,8 +1,8 @@
 /** What the client's side of the write lock needs from its database. */
 import type { OperationSettings } from 'kontiki'
 import type { Deadline } from 'kontiki/internal/library'
-import type { LockRequest, Ticket } from '../engine/requests.ts'
-import type { Runtime } from '../engine/runtime.ts'
+import type { LockRequest, Ticket } from '../../engine/requests.ts'
+import type { Runtime } from '../../engine/runtime.ts'
 
 export interface LockLink {
   readonly runtime: Runtime

@@ -6,7 +6,7 @@
  * `b`. These facts are part of the ticket, because servers of earlier releases reject a request
  * with an unknown field.
  */
-import type { Ticket } from '../engine/requests.ts'
+import type { Ticket } from '../../engine/requests.ts'
 
 const instanceLengthMax = 100
 

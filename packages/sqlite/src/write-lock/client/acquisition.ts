@@ -1,9 +1,14 @@
 /** How a client asks for the write lock, and sets the hold flag that a transaction needs. */
 import type { Deadline } from 'kontiki/internal/library'
-import type { TakeRequest } from '../engine/requests.ts'
-import { type Grant, type PackedTakeAnswer, unpackTakeAnswer, type Wait } from './answers.ts'
+import type { TakeRequest } from '../../engine/requests.ts'
+import {
+  type Grant,
+  type PackedTakeAnswer,
+  unpackTakeAnswer,
+  type Wait,
+} from '../protocol/answers.ts'
+import { leaseMs } from '../protocol/timing.ts'
 import { type CopyView, type LockLink, nextTurn } from './link.ts'
-import { leaseMs } from './timing.ts'
 
 /** The result of setting the hold flag in advance. */
 export type EarlyHold =

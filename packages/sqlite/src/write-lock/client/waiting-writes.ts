@@ -1,9 +1,9 @@
 /** The plain writes of one client that wait for the write lock together, and then run together. */
 import { Deadline } from 'kontiki/internal/library'
-import type { Grant, Wait } from './answers.ts'
+import type { Grant, Wait } from '../protocol/answers.ts'
+import { holderText } from '../protocol/status.ts'
 import type { LockLink } from './link.ts'
 import type { SharedLock } from './shared-lock.ts'
-import { holderText } from './status.ts'
 
 export interface WaitingWrite {
   /** Writes that wait together run in the order of these numbers. */

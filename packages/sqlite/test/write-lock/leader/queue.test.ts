@@ -4,8 +4,8 @@ import {
   transactionPhaseMsMax,
   WriteLockQueue,
   yieldedPhasesMax,
-} from '../../src/write-lock/queue.ts'
-import { askEveryMs, leaseMs, reservationMs } from '../../src/write-lock/timing.ts'
+} from '../../../src/write-lock/leader/queue.ts'
+import { askEveryMs, leaseMs, reservationMs } from '../../../src/write-lock/protocol/timing.ts'
 
 const transaction = (ticket: string) => ({ ticket, isWrite: false })
 const writes = (ticket: string) => ({ ticket, isWrite: true })

@@ -2,9 +2,9 @@
  * The holders that have passed the write lock on under an earlier leader: their commit is followed
  * by the next holder's flag. Their late requests must not end that holder's reservation.
  */
-import { isHoldCommand, ticketOfCommit } from '../engine/commands.ts'
-import type { Ticket } from '../engine/requests.ts'
-import { errorCodeOf } from '../engine/values.ts'
+import { isHoldCommand, ticketOfCommit } from '../../engine/commands.ts'
+import type { Ticket } from '../../engine/requests.ts'
+import { errorCodeOf } from '../../engine/values.ts'
 
 /** A late request is rarely more than a few commits behind, also with optimistic ones between. */
 const ticketsMax = 256

@@ -3,21 +3,21 @@
  * flag in the log, behind all commands that it must see. A later leader honours its lock only then.
  */
 import type { OwnLog } from 'kontiki/internal/state-machine'
-import { holdCommand } from '../engine/commands.ts'
-import type { Runtime } from '../engine/runtime.ts'
+import { holdCommand } from '../../engine/commands.ts'
+import type { Runtime } from '../../engine/runtime.ts'
+import { parkMsMax } from '../protocol/timing.ts'
 import type { Holder } from './queue.ts'
-import { parkMsMax } from './timing.ts'
 
 export interface EarlyGrant {
   readonly index: number
   readonly earlyTerm: number
 }
 
-export class Turn {
+export class Tenure {
   readonly holder: Holder
   /** Whether another command may have changed what the holder has read, or its counters. */
   isDisturbed = false
-  /** Whether the leader has proposed a hold flag for this turn, which has no answer yet. */
+  /** Whether the leader has proposed a hold flag for this tenure, which has no answer yet. */
   awaitsFlag = false
   /** Set while that flag is in the log, until the holder has been told of it. */
   earlyGrant: EarlyGrant | null = null
@@ -30,7 +30,7 @@ export class Turn {
     this.#longAt = runtime.now() + parkMsMax
   }
 
-  /** Whether the turn has lasted so long that no further command is parked for it. */
+  /** Whether the tenure has lasted so long that no further command is parked for it. */
   get isLong(): boolean {
     return this.#runtime.now() >= this.#longAt
   }

@@ -2,7 +2,7 @@
  * How long each client's last transaction has held the write lock. In strict order of arrival, one
  * instance behind a slow link could fill the queue until the transactions of all others time out.
  */
-import type { DecodedTicket } from './tickets.ts'
+import type { DecodedTicket } from '../protocol/tickets.ts'
 
 /** Transactions are not reordered after a shorter hold, nor for less than this factor in speed. */
 const slowHoldMsMin = 50

@@ -1,12 +1,12 @@
 /** The write lock of one transaction or migration, and the renewal of its lease. */
 import { assert } from 'kontiki/internal/base/assert.js'
 import { type Deadline, waitAtMost } from 'kontiki/internal/library'
-import type { Ticket } from '../engine/requests.ts'
-import { repeat } from '../engine/runtime.ts'
-import type { Grant, KeepAnswer } from './answers.ts'
+import type { Ticket } from '../../engine/requests.ts'
+import { repeat } from '../../engine/runtime.ts'
+import type { Grant, KeepAnswer } from '../protocol/answers.ts'
+import { leaseMs, parkMsMax, renewEveryMs } from '../protocol/timing.ts'
 import { type LockLink, nextTurn } from './link.ts'
 import type { OptimisticStart } from './optimism.ts'
-import { leaseMs, parkMsMax, renewEveryMs } from './timing.ts'
 
 export interface WriteLockSettings {
   /** The name of an exclusive transaction; otherwise ''. */
@@ -64,7 +64,7 @@ export class TransactionLock {
   #state: State
   readonly #optimisticStart: OptimisticStart | null
   /** Resolves when the holder sends its commit, or loses the lock; otherwise null. */
-  #turnEnded: Promise<void> | null = null
+  #tenureEnded: Promise<void> | null = null
   #regainedAt = -Infinity
   /** The error with which an optimistic transaction's wait for the lock has ended. */
   #failedWait: Error | null = null
@@ -75,7 +75,7 @@ export class TransactionLock {
   readonly #link: LockLink
   readonly #settings: WriteLockSettings
   readonly #client: LockClient
-  #endTurn = (): void => {}
+  #endTenure = (): void => {}
   #stopRenewing = (): void => {}
   #renewal: Promise<void> | null = null
 
@@ -135,8 +135,8 @@ export class TransactionLock {
   /** Lets this client's holder commit first: many parked commits would keep it from the leader. */
   async yieldToOwnHolder(): Promise<void> {
     const holder = this.#client.lastLock()
-    const turnEnded = holder === null ? null : holder.#turnEnded
-    if (turnEnded) await waitAtMost(this.#link.runtime, parkMsMax, turnEnded)
+    const tenureEnded = holder === null ? null : holder.#tenureEnded
+    if (tenureEnded) await waitAtMost(this.#link.runtime, parkMsMax, tenureEnded)
   }
 
   /** Waits for the lock on behalf of an optimistic commit, which must not go ahead without it. */
@@ -162,7 +162,7 @@ export class TransactionLock {
 
   /** Ends the trial in the member's copy, for the commit or for good. */
   endStatements(): void {
-    this.#endTurn()
+    this.#endTenure()
     this.#link.endOwnTrial(this.ticket)
     this.#optimisticStart?.endStatements()
   }
@@ -224,7 +224,7 @@ export class TransactionLock {
     const claim = this.#claim
     this.#enter(next)
     this.#stopRenewing()
-    this.#endTurn()
+    this.#endTenure()
     this.#release(claim)
   }
 
@@ -237,9 +237,9 @@ export class TransactionLock {
 
   #keepRenewing(holdMs: number): void {
     this.#grantTerm = this.#term()
-    this.#turnEnded = new Promise((resolve) => {
-      this.#endTurn = () => {
-        this.#turnEnded = null
+    this.#tenureEnded = new Promise((resolve) => {
+      this.#endTenure = () => {
+        this.#tenureEnded = null
         resolve()
       }
     })

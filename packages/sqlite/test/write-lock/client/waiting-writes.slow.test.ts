@@ -1,11 +1,11 @@
 /** Plain writes wait for open transactions in a real cluster that includes earlier releases. */
 import { openAdmin } from 'kontiki'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
-import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
-import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
-import { loadRelease } from '../../../../test/releases/libraries.ts'
-import * as current from '../../src/index.ts'
-import { newFolder } from '../copy.ts'
+import { provideDriver } from '../../../../../scripts/sqlite/driver.ts'
+import { freePorts, waitFor } from '../../../../../test/harness/waiting.ts'
+import { loadRelease } from '../../../../../test/releases/libraries.ts'
+import * as current from '../../../src/index.ts'
+import { newFolder } from '../../copy.ts'
 
 const migrations = ['CREATE TABLE t (id INTEGER PRIMARY KEY, text)']
 const insert = 'INSERT INTO t (text) VALUES (?) RETURNING id'

@@ -1,8 +1,8 @@
 /** The plain writes that a client sends without the write lock keep their order. */
 import { expect, test } from 'vitest'
-import type { Grant } from '../../src/write-lock/answers.ts'
-import { WriteAttempts } from '../../src/write-lock/write-attempts.ts'
-import { SimulatedClock } from '../clock.ts'
+import { WriteAttempts } from '../../../src/write-lock/client/write-attempts.ts'
+import type { Grant } from '../../../src/write-lock/protocol/answers.ts'
+import { SimulatedClock } from '../../clock.ts'
 
 test('a write is not sent for parking while an earlier one may still be rejected', () => {
   const attempts = new WriteAttempts(new SimulatedClock())

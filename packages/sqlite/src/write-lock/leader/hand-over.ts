@@ -3,16 +3,16 @@
  * writes that were parked for it, and by the hold flag of the next holder.
  */
 import type { OwnLog, Submit } from 'kontiki/internal/state-machine'
-import { ticketOfCommit } from '../engine/commands.ts'
-import { decodeParkable } from '../engine/parkable.ts'
-import type { Ticket } from '../engine/requests.ts'
-import type { Runtime } from '../engine/runtime.ts'
-import type { Grant } from './answers.ts'
+import { ticketOfCommit } from '../../engine/commands.ts'
+import { decodeParkable } from '../../engine/parkable.ts'
+import type { Ticket } from '../../engine/requests.ts'
+import type { Runtime } from '../../engine/runtime.ts'
+import type { Grant } from '../protocol/answers.ts'
+import { acceptsEarlyGrant } from '../protocol/tickets.ts'
+import { parkMsMax } from '../protocol/timing.ts'
 import { type Arrival, Parking } from './parking.ts'
 import type { WriteLockQueue } from './queue.ts'
-import { acceptsEarlyGrant } from './tickets.ts'
-import { parkMsMax } from './timing.ts'
-import { Turn } from './turn.ts'
+import { Tenure } from './tenure.ts'
 
 /** What the lock needs from a server's copy of the database. */
 export interface LockHost {
@@ -44,9 +44,9 @@ export class HandOver {
   readonly #requests: Requests
   readonly #parking: Parking
   /** Null unless a transaction has the write lock. */
-  #turn: Turn | null = null
-  /** How many turns in a row have been long. */
-  #longTurns = 0
+  #tenure: Tenure | null = null
+  /** How many tenures in a row have been long. */
+  #longTenures = 0
   /** The tickets that have passed the lock on, and whose commits have no answer yet. */
   readonly #committing = new Set<Ticket>()
 
@@ -59,11 +59,12 @@ export class HandOver {
 
   admit(command: Uint8Array, submit: Submit): void {
     const parkable = decodeParkable(command)
-    const turn = this.#turn
+    const tenure = this.#tenure
     if (parkable !== null) this.#admitParkable({ ...parkable, whole: command, submit })
-    else if (turn !== null && this.#endsTurn(command, turn)) this.#commit(turn, command, submit)
-    else {
-      if (turn !== null) turn.isDisturbed = true
+    else if (tenure !== null && this.#endsTenure(command, tenure)) {
+      this.#commit(tenure, command, submit)
+    } else {
+      if (tenure !== null) tenure.isDisturbed = true
       submit(command)
     }
   }
@@ -71,41 +72,41 @@ export class HandOver {
   /** Must follow each change of the queue. `renewed` is a ticket that has run before its grant. */
   followQueue(renewed?: Ticket): void {
     const holder = this.#queue.transaction
-    const ended = this.#turn
+    const ended = this.#tenure
     if (holder !== (ended?.holder ?? null)) {
-      const turn = holder && new Turn(holder, this.#host.runtime)
-      this.#turn = turn
-      if (ended !== null) this.#longTurns = ended.isLong ? this.#longTurns + 1 : 0
+      const tenure = holder && new Tenure(holder, this.#host.runtime)
+      this.#tenure = tenure
+      if (ended !== null) this.#longTenures = ended.isLong ? this.#longTenures + 1 : 0
       if (this.#queue.areParkedWritesDue) this.#parking.release()
-      if (turn !== null && turn.holder.ticket === renewed) turn.isDisturbed = true
-      else if (turn !== null) this.#appendFlagIfNeeded(turn)
+      if (tenure !== null && tenure.holder.ticket === renewed) tenure.isDisturbed = true
+      else if (tenure !== null) this.#appendFlagIfNeeded(tenure)
     } else if (holder === null && this.#queue.areParkedWritesDue) this.#parking.release()
     this.#requests.wakeHolders()
   }
 
   /** Appends the hold flag again if the ticket has the lock, and its flag is missing. */
   renewFlagOf(ticket: Ticket): void {
-    if (this.#turn?.holder.ticket === ticket) this.#appendFlagIfNeeded(this.#turn)
+    if (this.#tenure?.holder.ticket === ticket) this.#appendFlagIfNeeded(this.#tenure)
   }
 
   /** Whether a ticket has the write lock, and its client may learn that. */
   mayBegin(ticket: Ticket): boolean {
-    const turn = this.#turn
+    const tenure = this.#tenure
     if (!this.#queue.isHolder(ticket)) return false
     // The trials of plain writes must see the last commit, which may create their table.
-    if (turn === null) return this.#committing.size === 0
-    return !turn.awaitsFlag || turn.earlyGrant !== null
+    if (tenure === null) return this.#committing.size === 0
+    return !tenure.awaitsFlag || tenure.earlyGrant !== null
   }
 
   /** Returns the answer for a ticket that may begin. An early grant is given only once. */
   grantFor(ticket: Ticket): Grant {
     const host = this.#host
     const queue = this.#queue
-    const earlyGrant = this.#turn?.earlyGrant
-    if (this.#turn !== null) this.#turn.earlyGrant = null
-    // While turns or phases are long, a write would be parked in vain, and miss its phase.
+    const earlyGrant = this.#tenure?.earlyGrant
+    if (this.#tenure !== null) this.#tenure.earlyGrant = null
+    // While tenures or phases are long, a write would be parked in vain, and miss its phase.
     // A single one may have met a checksum or a sync.
-    const isSlow = this.#longTurns > 1 || Math.min(...queue.lastWritesMs) >= parkMsMax
+    const isSlow = this.#longTenures > 1 || Math.min(...queue.lastWritesMs) >= parkMsMax
     const isParkingUseful = host.log() !== null && !isSlow
     return {
       kind: 'granted',
@@ -126,32 +127,32 @@ export class HandOver {
 
   #admitParkable(arrival: Arrival): void {
     const parking = this.#parking
-    const turn = this.#turn
+    const tenure = this.#tenure
     // Without the flag, as after writes have gone ahead, no write waits for the holder.
-    const isGuarded = turn !== null && (turn.awaitsFlag || this.#showsFlag())
+    const isGuarded = tenure !== null && (tenure.awaitsFlag || this.#showsFlag())
     if (this.#queue.isReserved || !parking.isValid(arrival.pass)) parking.refuse(arrival)
-    else if (isGuarded && turn.isLong) parking.refuse(arrival)
-    else if (turn === null ? !this.#queue.areParkedWritesDue : isGuarded) parking.park(arrival)
+    else if (isGuarded && tenure.isLong) parking.refuse(arrival)
+    else if (tenure === null ? !this.#queue.areParkedWritesDue : isGuarded) parking.park(arrival)
     else {
-      if (turn !== null) turn.isDisturbed = true
+      if (tenure !== null) tenure.isDisturbed = true
       parking.release()
       parking.letThrough(arrival)
     }
   }
 
   /** Whether a command is the holder's commit, and the holder will need no second attempt. */
-  #endsTurn(command: Uint8Array, { holder, isDisturbed, isLong }: Turn): boolean {
+  #endsTenure(command: Uint8Array, { holder, isDisturbed, isLong }: Tenure): boolean {
     const { areWritesWaiting, areTransactionsWaiting, lastWritesMs } = this.#queue
-    // The commit of a long turn can be slow too, and writes must not enter the log behind it.
+    // The commit of a long tenure can be slow too, and writes must not enter the log behind it.
     if (isDisturbed || isLong) return false
-    // Let the last holders ask again before such writes get their turn.
+    // Let the last holders ask again before such writes get the lock.
     const areWritesCostly = areWritesWaiting || lastWritesMs[0] >= slowWritesMs
     if (areWritesCostly && !areTransactionsWaiting) return false
     return ticketOfCommit(command) === holder.ticket
   }
 
   /** Submits the holder's commit, and passes the write lock on. */
-  #commit({ holder: { ticket } }: Turn, command: Uint8Array, submit: Submit): void {
+  #commit({ holder: { ticket } }: Tenure, command: Uint8Array, submit: Submit): void {
     this.#committing.add(ticket)
     submit(command, (isApplied) => {
       if (!this.#committing.delete(ticket)) return
@@ -164,16 +165,16 @@ export class HandOver {
     this.followQueue()
   }
 
-  #appendFlagIfNeeded(turn: Turn): void {
+  #appendFlagIfNeeded(tenure: Tenure): void {
     const log = this.#host.log()
-    if (log === null || turn.awaitsFlag || this.#hasCurrentFlag()) return
+    if (log === null || tenure.awaitsFlag || this.#hasCurrentFlag()) return
     // A user who may not write must not make writes wait. The flag is only renewed for such a one.
-    if (turn.holder.isReader !== false && !this.#showsFlag()) return
+    if (tenure.holder.isReader !== false && !this.#showsFlag()) return
     const beganAt = this.#now()
     const followsWrites = this.#parking.hasUnansweredCommands
     // After a failover, the `leave` of another kind of holder would end the next one's reservation.
-    const mayBeEarly = [turn.holder.ticket, ...this.#committing].every(acceptsEarlyGrant)
-    turn.appendFlag(log, mayBeEarly, (backlogMs) => {
+    const mayBeEarly = [tenure.holder.ticket, ...this.#committing].every(acceptsEarlyGrant)
+    tenure.appendFlag(log, mayBeEarly, (backlogMs) => {
       if (followsWrites && backlogMs !== undefined) {
         const writesMs = Math.min(backlogMs, this.#now() - beganAt)
         this.#queue.recordParkedWrites(writesMs, this.#now())

@@ -4,10 +4,10 @@
  * one. Otherwise each trial would wait for another transaction.
  */
 import { assert } from 'kontiki/internal/base/assert.js'
-import type { Ticket } from '../engine/requests.ts'
-import type { Grant } from './answers.ts'
+import type { Ticket } from '../../engine/requests.ts'
+import type { Grant } from '../protocol/answers.ts'
+import { leaseMs } from '../protocol/timing.ts'
 import { type LockLink, nextTurn } from './link.ts'
-import { leaseMs } from './timing.ts'
 
 /** Writes keep the lock for as long as they have waited for it, within these limits. */
 const keepMsMin = 25

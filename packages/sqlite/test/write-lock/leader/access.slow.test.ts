@@ -3,10 +3,10 @@ import { connectStore, openClient } from 'kontiki'
 import type { AccessChange } from 'kontiki/internal/store'
 import { openStoreMember, withMachines } from 'kontiki/internal/store-api'
 import { beforeAll, expect, onTestFinished, test, vi } from 'vitest'
-import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
-import { waitFor } from '../../../../test/harness/waiting.ts'
-import { defineDatabase } from '../../src/index.ts'
-import { WriteLockServer } from '../../src/write-lock/server.ts'
+import { provideDriver } from '../../../../../scripts/sqlite/driver.ts'
+import { waitFor } from '../../../../../test/harness/waiting.ts'
+import { defineDatabase } from '../../../src/index.ts'
+import { WriteLockServer } from '../../../src/write-lock/leader/server.ts'
 
 beforeAll(async () => void (await provideDriver()), 900_000)
 
