@@ -13,12 +13,11 @@ export { sequelizeConfig } from './adapters/sequelize/config.ts'
 export { typeormDataSource, typeormOptions } from './adapters/typeorm/data-source.ts'
 export type { CallSettings, Database } from './client/database.ts'
 export type { BatchStatement, Statements } from './client/statements.ts'
+export type { InteractiveTransaction, OpenTransaction } from './client/transaction.ts'
 export type {
-  InteractiveTransaction,
-  OpenTransaction,
   TransactionCallbackSettings,
   TransactionSettings,
-} from './client/transaction.ts'
+} from './client/transaction-settings.ts'
 export type { DatabaseDefinition } from './engine/definition.ts'
 export { SqlError } from './engine/errors.ts'
 export type { Procedure, Procedures, Transaction } from './engine/procedures.ts'

@@ -5,7 +5,7 @@ import { SqlError } from '../engine/errors.ts'
 import type { WriteLockClient } from '../write-lock/client/client.ts'
 import type { TransactionLock, WriteLockSettings } from '../write-lock/client/transaction-lock.ts'
 import { isUnknownToServer } from './route.ts'
-import type { TransactionCallbackSettings, TransactionSettings } from './transaction.ts'
+import type { TransactionCallbackSettings, TransactionSettings } from './transaction-settings.ts'
 
 /** Attempts of `begin` while transactions are not activated. A long wait could block a deploy. */
 const activationAttempts = 12

@@ -1,7 +1,7 @@
 /** The settings that all adapters have, and how they bind numbers. */
 import { checkSwitch } from 'kontiki/internal/base/options.js'
 import { knownOptions } from 'kontiki/internal/library'
-import { type TransactionSettings, transactionOptions } from '../client/transaction.ts'
+import { type TransactionSettings, transactionOptions } from '../client/transaction-settings.ts'
 import { Scanner } from '../engine/scanner.ts'
 import { objectOf, type Params, type Table } from '../engine/values.ts'
 import { withOriginalTables, withoutOwnTables } from './own-tables.ts'

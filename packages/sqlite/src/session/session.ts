@@ -7,9 +7,9 @@ import {
   foreignKeysOf,
   type InteractiveTransaction,
   type OpenTransaction,
-  type TransactionSettings,
   unawaitedOf,
 } from '../client/transaction.ts'
+import type { TransactionSettings } from '../client/transaction-settings.ts'
 import { refusal, SqlError } from '../engine/errors.ts'
 import { isRead, tokensOf } from '../engine/sql-text.ts'
 import type { Params, Table } from '../engine/values.ts'

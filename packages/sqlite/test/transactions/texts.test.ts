@@ -1,6 +1,6 @@
 /** What the text of a statement, or a setting, decides by itself. These tests need no driver. */
 import { expect, test } from 'vitest'
-import { lockSettingsOf } from '../../src/client/transaction.ts'
+import { lockSettingsOf } from '../../src/client/transaction-settings.ts'
 import { estimateByText, sumEstimates, uncertainMs } from '../../src/engine/needs-trial.ts'
 import { parseSavepoint } from '../../src/engine/transaction-commands.ts'
 

@@ -1,6 +1,7 @@
 /** A connection of Knex's pool: runs statements, and keeps the state of its transaction. */
 import type { OperationSettings } from 'kontiki'
-import type { OpenTransaction, TransactionSettings } from '../../client/transaction.ts'
+import type { OpenTransaction } from '../../client/transaction.ts'
+import type { TransactionSettings } from '../../client/transaction-settings.ts'
 import { afterPendingCalls } from '../../client/unawaited-statements.ts'
 import { refusal, SqlError } from '../../engine/errors.ts'
 import { isRead } from '../../engine/sql-text.ts'
