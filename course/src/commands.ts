@@ -66,8 +66,16 @@ export const testingCommandsWithAlpo: CommandGroup = {
   }),
 }
 
+/** All commands of the `kontiki` program. */
+export const allCommands: readonly CommandGroup[] = [
+  tourCommands,
+  serverCommands,
+  testingCommandsWithAlpo,
+  courseCommands,
+]
+
 export async function runKontiki(args: readonly string[]): Promise<void> {
   // `npm start` runs `kontiki demo`, so `npm start -- tour` arrives as `demo tour`.
   const called = args[0] === 'demo' && args[1] === 'tour' ? args.slice(1) : args
-  await main(called, [tourCommands, serverCommands, testingCommandsWithAlpo, courseCommands])
+  await main(called, allCommands)
 }

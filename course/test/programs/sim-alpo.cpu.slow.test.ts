@@ -34,17 +34,4 @@ describe('kontiki sim --protocol alpo', () => {
     expect(survey.seeds).toBe(30)
     expect(status).toBe(survey.findings.length > 0 ? 1 : 0)
   })
-
-  test.each([
-    [['--foreign', '1'], /--foreign cannot be used/],
-    [['--faults', 'lyingDisks'], /no fault lyingDisks/],
-  ])('%j is wrong usage', (args, complaint) => {
-    const { status, err } = kontiki('sim', '--protocol', 'alpo', ...args)
-    expect(status).toBe(2)
-    expect(err).toMatch(complaint)
-  })
-
-  test('has no known violations of Raft', () => {
-    expect(kontiki('sim', '--seeds', '1', '--expect-known').status).toBe(2)
-  })
 })

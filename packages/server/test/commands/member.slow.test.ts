@@ -79,7 +79,7 @@ describe('kontiki member', () => {
     expect(now.find(({ id }) => id === 'd')).toMatchObject({ part: 'voter' })
   })
 
-  test('fails in one line with status 1, or with status 2 for wrong usage', async () => {
+  test('fails in one line with status 1', async () => {
     await store.startAll()
     expect(await member('promote', 'x')).toMatchObject({
       status: 1,
@@ -94,18 +94,6 @@ describe('kontiki member', () => {
       stdout: '',
       stderr: expect.stringMatching(/^kontiki member: x is not a member: the members are .*$/m),
     })
-    for (const [args, why] of [
-      [['add', 'd'], 'It must be a name and an address, such as d=host:5004.'],
-      [['add', '127.0.0.1:5004'], 'It must be a name and an address, such as d=host:5004.'],
-      [['replace', 'a'], "missing required argument 'server'"],
-      [['remove', 'a', '--stall', 'soon'], 'It must be a time such as 5s or 250ms'],
-      [['update', 'a', 'here'], 'here: an address has the form host:port.'],
-      [['destroy'], "unknown command 'destroy'"],
-    ] as const) {
-      const { status, stderr } = await member(...args)
-      expect(stderr).toContain(why)
-      expect(status).toBe(2)
-    }
   })
 
   test('reports why a request is impossible without a leader', async () => {

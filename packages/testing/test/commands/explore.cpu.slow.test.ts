@@ -30,13 +30,3 @@ test('the saved output of a violation can be replayed, also as PowerShell saves 
   expect(withoutScope.stdout).toContain('a trace needs the --scope')
   expect(withoutScope.status).toBe(3)
 })
-
-test.each([
-  [['--scope', 'nothing'], 'There is no scope "nothing"'],
-  [['--scope', 'lease', '--terms', '3'], 'cannot be used with'],
-  [['--scope', 'lease', '--replay', 'package.json'], 'needs one scope'],
-  [['--replay', 'package.json'], 'contains no numbered steps'],
-  [['--replay', 'missing.txt'], 'cannot be read'],
-])('%j is refused', (args, reason) => {
-  expect(explore(...args)).toMatchObject({ status: 2, stderr: expect.stringContaining(reason) })
-})

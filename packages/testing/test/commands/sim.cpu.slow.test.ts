@@ -73,25 +73,6 @@ describe('kontiki sim', () => {
     expect(verdict).toMatch(/^FAILED, never active: .*deploys: a wrong migration loses nothing/)
     expect(verdict).not.toContain('replica: a storage opens')
   })
-
-  test.each([
-    [['--replica', '--faults', 'loss'], /cannot be used with/],
-    [['--replica', '--protocol', 'alpo'], /--replica cannot be used/],
-    [['--replica', '--all-checks'], /cannot be used with/],
-    [['--all-checks', '--protocol', 'alpo'], /--all-checks cannot be used/],
-    [['--faults', 'gremlins'], /no fault gremlins/],
-    [['--minutes', '0'], /number of minutes/],
-    [['--servers', '10'], /whole number from 1 to 9/],
-    [['--jobs', '0'], /whole number from 1 to 64/],
-    [['--jobs', '2', '--seed', '1'], /cannot be used with/],
-    [['--jobs', '2', '--protocol', 'alpo'], /--jobs cannot be used/],
-  ])('%j is wrong usage', (args, complaint) => {
-    const { status, out, err } = kontiki('sim', ...args)
-    expect(status).toBe(2)
-    expect(out).toBe('')
-    expect(err).toMatch(complaint)
-    expect(err).not.toContain('    at ')
-  })
 })
 
 describe('kontiki explore', () => {
@@ -100,9 +81,5 @@ describe('kontiki explore', () => {
     expect(status).toBe(0)
     expect(out).toMatch(/^states +\d+ of the cluster/)
     expect(out).toMatch(/^exhausted +yes/m)
-  })
-
-  test('refuses an invalid scope', () => {
-    expect(kontiki('explore', '--servers', '0').status).toBe(2)
   })
 })

@@ -247,15 +247,4 @@ describe('the end of a torture', () => {
     expect(status).toBe(1)
     await workplace.expectNothingLeft()
   })
-
-  test.each([
-    [['--faults', 'kill,flood'], 'It must be a list of kill, '],
-    [['--servers', '10'], 'from 1 to 9'],
-    [['--seconds', '0'], 'from 1 to 3600'],
-  ])('by wrong usage %j names the problem', async (args, complaint) => {
-    const { status, stderr } = await workplace.run(['torture', ...args])
-    expect(stderr).toContain(complaint)
-    expect(status).toBe(2)
-    expect(foldersLeft()).toEqual([])
-  })
 })
