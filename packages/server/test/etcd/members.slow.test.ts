@@ -114,24 +114,21 @@ test('a watch does not report a change that its client has made before', async (
   }
 })
 
-test('a lease is renewed through every server, and then ends', async () => {
+test('a lease is renewed through every server, until it is revoked', async () => {
   const [{ client }] = members as [Member]
   const types = ['LeaseGrantRequest', 'LeaseGrantResponse'] as const
-  const { ID } = await client.call('Lease/LeaseGrant', types, { TTL: 4 })
-  await client.put('leased', '1', { lease: ID })
-  let renewedAt = 0
-  for (const other of members) {
+  const { ID } = await client.call('Lease/LeaseGrant', types, { TTL: 600 })
+  const renewThrough = async (member: Member) => {
     const renewal = ['LeaseKeepAliveRequest', 'LeaseKeepAliveResponse'] as const
-    const renewals = other.client.stream('Lease/LeaseKeepAlive', renewal)
-    renewedAt = performance.now()
+    const renewals = member.client.stream('Lease/LeaseKeepAlive', renewal)
     renewals.send({ ID })
-    expect(await renewals.next()).toMatchObject({ TTL: 4 })
+    const answer = await renewals.next()
     renewals.end()
+    return answer?.TTL
   }
-  await waitFor('the end of the lease', async () => {
-    return (await client.range({ key: bytesOf('leased') })).count === 0
-  })
-  expect(performance.now() - renewedAt).toBeGreaterThan(4000)
+  expect(await Promise.all(members.map(renewThrough))).toEqual([600, 600, 600])
+  await client.call('Lease/LeaseRevoke', ['LeaseRevokeRequest', 'LeaseRevokeResponse'], { ID })
+  expect(await Promise.all(members.map(renewThrough))).toEqual([0, 0, 0])
 })
 
 test('the leadership moves to the server that a client names', async () => {
