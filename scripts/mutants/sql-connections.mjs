@@ -15,6 +15,14 @@ export const mutantsOfStreams = [
     tests: streamTests,
   },
   {
+    name: 'script-rounds-large-integers',
+    file: `${source}/hrana/literal-inserts.ts`,
+    replace: 'Number.isSafeInteger(Number(integer))',
+    by: 'Number.isInteger(Number(integer))',
+    bug: 'a long script stores an id above 2^53 with other digits',
+    tests: ['packages/sqlite/test/hrana/literal-inserts.test.ts'],
+  },
+  {
     name: 'failed-begin-outlasts-its-request',
     file: `${source}/hrana/transaction-state.ts`,
     replace: "else if (state.kind === 'beginFailed')",

@@ -89,12 +89,12 @@ test('kontiki sql --listen follows --discover to a new address', async () => {
 })
 
 const numbers = 'WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 5e6)'
-const rows = Array.from({ length: 500 }, (_, i) => `(${i}, 'the name of guest ${i}')`)
-const script = `BEGIN; ${`INSERT INTO t VALUES ${rows};`.repeat(300)} COMMIT`
+const insert = (i: number) => `INSERT INTO t VALUES (${i}, 'the name of guest no. ${i}');`
+const script = `BEGIN; ${Array.from({ length: 50_000 }, (_, i) => insert(i)).join('')} COMMIT`
 
 test.for([
   ['a slow query', `${numbers} SELECT sum(i) FROM n`],
-  ['a script of 4.5 MB', script],
+  ['a script of 50,000 statements', script],
 ])("etcd's API answers, and the leader stays, during %s", async ([, sql]) => {
   const store = await makeStore('a', 'b', 'c')
   const servers = await startThree(store, '--election-timeout', '1s')

@@ -8,6 +8,7 @@ import { noResult } from '../session/session.ts'
 import type { Connection } from './connection.ts'
 import { StatementError } from './errors.ts'
 import { responseBytesMax } from './limits.ts'
+import { withLiteralsBound } from './literal-inserts.ts'
 import { argumentsFor } from './parameters.ts'
 import type { Condition, Step } from './requests.ts'
 import {
@@ -38,10 +39,15 @@ interface ReadStep {
   readonly statement: Statement
 }
 
+type Binder = (step: ReadStep) => BoundStatement
+
 const skipped: StepOutcome = { kind: 'skipped' }
 
 /** The number of times that a transaction runs before its conflict is reported. */
 const attemptsMax = 10
+
+/** From this number on, preparing each statement of a transaction would delay other calls. */
+const longScriptStatementsMin = 100
 
 /** Returns the outcome of each step. Throws, before any step has run, if one cannot be read. */
 export async function runBatch(
@@ -106,7 +112,7 @@ class Batch {
     const began = clock.now()
     let tables: Table[]
     try {
-      tables = await connection.runTogether(await runPaced(clock, this.#bindAll(inner)))
+      tables = await this.#runTogether(inner)
     } catch (error) {
       if (isFailureOfStatement(error)) return false
       // Report it for BEGIN, since clients take a step without a result for one that has not run.
@@ -119,12 +125,28 @@ class Batch {
     return true
   }
 
-  *#bindAll(steps: readonly ReadStep[]): Steps<BoundStatement[]> {
+  async #runTogether(steps: readonly ReadStep[]): Promise<Table[]> {
+    const { connection, clock } = this.#context
+    const run = async (bind: Binder): Promise<Table[]> =>
+      await connection.runTogether(await runPaced(clock, this.#bindAll(steps, bind)))
+    if (steps.length < longScriptStatementsMin) return await run(bindStep)
+    try {
+      return await run((step) => withLiteralsBound(bindStep(step)))
+    } catch (error) {
+      // A parameter can take more bytes than its literal, so the original may still fit.
+      const isTooLarge = isFailureOfStatement(error) && (error as SqlError).code === 'TOO_LARGE'
+      if (!isTooLarge) throw error
+      return await run(bindStep)
+    }
+  }
+
+  *#bindAll(steps: readonly ReadStep[], bind: Binder): Steps<BoundStatement[]> {
     const bound: BoundStatement[] = []
-    for (const one of steps) {
-      const { sql, count } = one.statement
-      bound.push(bindStep(one))
-      if (this.#pace.spend(4 + count + workOfBytes(sql.length))) yield
+    for (const step of steps) {
+      const one = bind(step)
+      bound.push(one)
+      const valueCount = Object.keys(one.params).length
+      if (this.#pace.spend(4 + 2 * valueCount + workOfBytes(step.statement.sql.length))) yield
     }
     return bound
   }

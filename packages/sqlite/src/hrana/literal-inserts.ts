@@ -1,0 +1,68 @@
+/**
+ * Turns the literals of a script's INSERTs into parameters, so that they share a prepared statement.
+ * Each member needs over ten times as long to prepare an INSERT as to run it, and all later entries
+ * of the log wait meanwhile, including those of the store's keys.
+ */
+import type { SqlValue } from '../engine/values.ts'
+import type { BoundStatement } from './results.ts'
+
+/** A longer statement stays as it is, so that it has neither too many values nor too much work. */
+const sqlLengthMax = 32 * 1024
+
+const space = '[ \\t\\r\\n]*'
+const name = '(?:\\w+|(?:"[^"]*")+|`[^`]*`|\\[[^\\]]*\\])'
+const columns = `\\(${space}${name}${space}(?:,${space}${name}${space})*\\)`
+const head = new RegExp(
+  `^(?:insert(?: or \\w+)?|replace) into ${name}${space}(?:${columns}${space})?values(?=${space}\\()`,
+  'i',
+)
+
+/** sqlite3's `.dump` writes line ends with these functions. */
+const syntax = /(?<syntax>[(),]|(?:replace|char|unistr)\()/
+const literals = [
+  /(?<text>(?:'[^']*')+)/,
+  /x'(?<hex>[\da-f]*)'/,
+  /(?<integer>-?\d+)/,
+  /(?<real>-?\d+(?:\.\d+)?(?:e[+-]?\d+)?)/,
+  /null/,
+]
+const literal = `(?:${literals.map(({ source }) => source).join('|')})(?=${space}[,)])`
+const piece = new RegExp(`${space}(?:${syntax.source}|${literal})`, 'iy')
+
+type Groups = Partial<Record<'syntax' | 'text' | 'hex' | 'integer' | 'real', string>>
+
+/** Returns the statement itself unless it is an INSERT that ends with rows of plain literals. */
+export function withLiteralsBound(statement: BoundStatement): BoundStatement {
+  const { sql } = statement
+  // The engine refuses NUL in SQL, but not in a value.
+  const start = sql.length > sqlLengthMax || sql.includes('\0') ? null : head.exec(sql)
+  if (start === null) return statement
+  const parts = [start[0]]
+  const params: SqlValue[] = []
+  piece.lastIndex = start[0].length
+  while (piece.lastIndex < sql.length) {
+    const groups: Groups | undefined = piece.exec(sql)?.groups
+    if (groups === undefined) return statement
+    if (groups.syntax !== undefined) {
+      parts.push(groups.syntax)
+      continue
+    }
+    const value = parameterOf(groups)
+    if (value === undefined) return statement
+    params.push(value)
+    // SQLite must read the digits of a REAL itself, because JavaScript can round differently.
+    parts.push(groups.real === undefined ? '?' : '+CAST(? AS REAL)')
+  }
+  return { sql: parts.join(''), params }
+}
+
+/** Returns undefined for a literal that no parameter can replace. */
+function parameterOf({ text, hex, integer, real }: Groups): SqlValue | undefined {
+  if (text !== undefined) return text.slice(1, -1).replaceAll("''", "'")
+  if (hex !== undefined) return hex.length % 2 === 0 ? Buffer.from(hex, 'hex') : undefined
+  if (integer === undefined) return real ?? null
+  if (Number.isSafeInteger(Number(integer))) return Number(integer)
+  // SQLite reads an integer beyond 64 bits as a REAL.
+  const big = BigInt(integer)
+  return BigInt.asIntN(64, big) === big ? big : undefined
+}
