@@ -4,32 +4,43 @@ import { once } from 'node:events'
 import { createReadStream } from 'node:fs'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
-import { openDatabase } from '@kontiki/sqlite'
+import { defineDatabase } from '@kontiki/sqlite'
 import { libsqlHandler } from '@kontiki/sqlite/libsql'
+import { openStore } from 'kontiki'
 import type { Row } from '../load/benchmark.js'
 
 const [folder = '', kind = ''] = process.argv.slice(2)
 const input = join(folder, 'input')
 const dataDir = join(folder, 'data')
 const migrations = ['CREATE TABLE guests (id INTEGER PRIMARY KEY, name TEXT, mail TEXT)']
-const db = await openDatabase({ dataDir, migrations, timeoutMs: 120_000 })
-await db.ready()
+const machines = { db: defineDatabase({ migrations }) }
+const store = await openStore({ dataDir, machines, timeoutMs: 120_000 })
+await store.ready()
+const { db } = store.machines
 
 const rows: Row[] = []
 const startMs = cpuMs()
 let lastMs = startMs
 let longestMs = 0
 const timer = setInterval(endTurn, 1)
+let isAnswered = false
+const longestPut = putUntilAnswer()
+const sentAt = performance.now()
 await (kind.startsWith('shell') ? importByShell() : sendRequest())
+isAnswered = true
+const durationMs = performance.now() - sentAt
 endTurn()
 clearInterval(timer)
 rows.push(
+  { what: `${kind}: time`, value: durationMs, unit: 'ms' },
+  { what: `${kind}: longest put meanwhile`, value: await longestPut, unit: 'ms' },
   { what: `${kind}: longest turn`, value: longestMs, unit: 'ms of CPU' },
   { what: `${kind}: all turns`, value: lastMs - startMs, unit: 'ms of CPU' },
   { what: `${kind}: peak memory`, value: process.resourceUsage().maxRSS / 1024, unit: 'MiB' },
 )
-await db.close()
+await store.close()
 process.stdout.write(JSON.stringify(rows))
 
 function cpuMs(): number {
@@ -45,6 +56,18 @@ function endTurn(): void {
   const nowMs = cpuMs()
   longestMs = Math.max(longestMs, nowMs - lastMs)
   lastMs = nowMs
+}
+
+/** Keys and SQL share one log, so a put waits while a long write is applied. */
+async function putUntilAnswer(): Promise<number> {
+  let longestPutMs = 0
+  while (!isAnswered) {
+    const putAt = performance.now()
+    await store.put('key', 'value')
+    longestPutMs = Math.max(longestPutMs, performance.now() - putAt)
+    await sleep(50)
+  }
+  return longestPutMs
 }
 
 async function sendRequest(): Promise<void> {
