@@ -1,7 +1,7 @@
 /**
- * Turns the literals of a script's INSERTs into parameters, so that they share a prepared statement.
- * Each member needs over ten times as long to prepare an INSERT as to run it, and all later entries
- * of the log wait meanwhile, including those of the store's keys.
+ * Turns the literals of a script's INSERTs into parameters, so that they share one prepared
+ * statement. Each member needs over ten times as long to prepare an INSERT as to run it, and all
+ * later entries of the log wait meanwhile, including those of the store's keys.
  */
 import type { SqlValue } from '../engine/values.ts'
 import type { BoundStatement } from './results.ts'
@@ -12,10 +12,8 @@ const sqlLengthMax = 32 * 1024
 const space = '[ \\t\\r\\n]*'
 const name = '(?:\\w+|(?:"[^"]*")+|`[^`]*`|\\[[^\\]]*\\])'
 const columns = `\\(${space}${name}${space}(?:,${space}${name}${space})*\\)`
-const head = new RegExp(
-  `^(?:insert(?: or \\w+)?|replace) into ${name}${space}(?:${columns}${space})?values(?=${space}\\()`,
-  'i',
-)
+const target = `(?:insert(?: or \\w+)?|replace) into ${name}${space}(?:${columns}${space})?`
+const head = new RegExp(`^${target}values(?=${space}\\()`, 'i')
 
 /** sqlite3's `.dump` writes line ends with these functions. */
 const syntax = /(?<syntax>[(),]|(?:replace|char|unistr)\()/
