@@ -1,4 +1,5 @@
 /** Runs the steps of a batch under their conditions, and repeats a transaction that conflicts. */
+import { KontikiError } from 'kontiki'
 import { Pace, type Steps, workOfBytes } from 'kontiki/internal/base/steps.js'
 import type { CallClock } from 'kontiki/internal/library'
 import { SqlError } from '../engine/errors.ts'
@@ -8,7 +9,7 @@ import { noResult } from '../session/session.ts'
 import type { Connection } from './connection.ts'
 import { StatementError } from './errors.ts'
 import { responseBytesMax } from './limits.ts'
-import { withLiteralsBound } from './literal-inserts.ts'
+import { literalBinder } from './literal-inserts.ts'
 import { argumentsFor } from './parameters.ts'
 import type { Condition, Step } from './requests.ts'
 import {
@@ -130,12 +131,12 @@ class Batch {
     const run = async (bind: Binder): Promise<Table[]> =>
       await connection.runTogether(await runPaced(clock, this.#bindAll(steps, bind)))
     if (steps.length < longScriptStatementsMin) return await run(bindStep)
+    const bindLiterals = literalBinder()
     try {
-      return await run((step) => withLiteralsBound(bindStep(step)))
+      return await run((step) => bindLiterals(bindStep(step)))
     } catch (error) {
       // A parameter can take more bytes than its literal, so the original may still fit.
-      const isTooLarge = isFailureOfStatement(error) && (error as SqlError).code === 'TOO_LARGE'
-      if (!isTooLarge) throw error
+      if (!isTooLarge(error)) throw error
       return await run(bindStep)
     }
   }
@@ -253,6 +254,11 @@ function bindStep({ statement, step }: ReadStep): BoundStatement {
 
 function isConflict(error: unknown): boolean {
   return error instanceof SqlError && error.code === 'CONFLICT'
+}
+
+function isTooLarge(error: unknown): boolean {
+  const isUnapplied = error instanceof KontikiError && error.outcome === 'notApplied'
+  return isUnapplied && error.code === 'TOO_LARGE'
 }
 
 /** Whether nothing was applied because of the SQL, and not because of the cluster. */

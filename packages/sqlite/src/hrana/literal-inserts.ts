@@ -3,6 +3,7 @@
  * statement. Each member needs over ten times as long to prepare an INSERT as to run it, and all
  * later entries of the log wait meanwhile, including those of the store's keys.
  */
+import { memoized } from '../engine/sql-text.ts'
 import type { SqlValue } from '../engine/values.ts'
 import type { BoundStatement } from './results.ts'
 
@@ -24,10 +25,27 @@ const literals = [
   /(?<real>-?\d+(?:\.\d+)?(?:e[+-]?\d+)?)/,
   /null/,
 ]
-const literal = `(?:${literals.map(({ source }) => source).join('|')})(?=${space}[,)])`
-const piece = new RegExp(`${space}(?:${syntax.source}|${literal})`, 'iy')
+const anyLiteral = literals.map(({ source }) => source).join('|')
+/** A literal must be a whole value: in `(9)-5`, the sign is an operator. */
+const literal = `(?<=[(,])${space}(?:${anyLiteral})(?=${space}[,)])`
+const piece = new RegExp(`${space}${syntax.source}|${literal}`, 'iy')
 
 type Groups = Partial<Record<'syntax' | 'text' | 'hex' | 'integer' | 'real', string>>
+
+/**
+ * Returns a function for the successive statements of one script. It binds literals only if a
+ * recent statement has the same form, since a form that occurs once is slower with parameters.
+ */
+export function literalBinder(): (statement: BoundStatement) => BoundStatement {
+  const recentForms = new Map<string, string>()
+  return (statement) => {
+    const bound = withLiteralsBound(statement)
+    if (bound === statement) return statement
+    const isRepeated = recentForms.has(bound.sql)
+    const sql = memoized(recentForms, bound.sql, () => bound.sql)
+    return isRepeated ? { sql, params: bound.params } : statement
+  }
+}
 
 /** Returns the statement itself unless it is an INSERT that ends with rows of plain literals. */
 export function withLiteralsBound(statement: BoundStatement): BoundStatement {
