@@ -65,6 +65,9 @@ const inputErrors = [
   /^(table|view) .* already exists$/,
 ]
 
+/** sqlite3's `.dump` writes these statements, and the shell has a loader for them. */
+const refusedInDump = /^(PRAGMA writable_schema|ANALYZE) is refused/
+
 /** Converts an error of a statement. Its code and its message each show an unknown outcome. */
 export function toWireError(error: unknown, extendedCodes: boolean): WireError {
   if (error instanceof StatementError) return { message: error.message, code: error.code }
@@ -79,6 +82,9 @@ export function toWireError(error: unknown, extendedCodes: boolean): WireError {
     return { message: text, code: 'OUTCOME_UNKNOWN' }
   }
   if (code.startsWith('SQLITE_')) return sqliteError(code, message, extendedCodes)
+  if (refusedInDump.test(message)) {
+    return { message: `${message}; to load a dump, pipe it into \`kontiki sql\``, code }
+  }
   const isResult = error instanceof SqlError && message.startsWith('the result has more than')
   return { message, code: isResult ? 'RESPONSE_TOO_LARGE' : (equivalentCodes.get(code) ?? code) }
 }

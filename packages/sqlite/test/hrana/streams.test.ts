@@ -326,3 +326,12 @@ test.each(['CASCADE', 'SET NULL'])('DROP TABLE does not %s after a lost pragma',
   expect(await new RawStream(handler).codes('PRAGMA foreign_keys = ON', drop)).toEqual(['ok', 'ok'])
   expect(await column(db, 'SELECT * FROM children WHERE parent')).toEqual([])
 })
+
+test.each(['PRAGMA writable_schema=ON', 'ANALYZE sqlite_schema'])(
+  'the refusal of %s names the way to load a dump',
+  async (sql) => {
+    const { stream } = start(schema)
+    const [error] = await stream.send({ type: 'sequence', sql: `BEGIN; ${sql}; COMMIT` }, close)
+    expect(error).toEqual({ code: 'REFUSED', message: expect.stringContaining('`kontiki sql`') })
+  },
+)
