@@ -243,6 +243,21 @@ test.each([
   expect(later?.time).toBeGreaterThanOrEqual(Number(earlier?.time))
 })
 
+test('SQL that first reads the time in the commit gets the time of the commit', async () => {
+  const { follower, other, sleep } = await openShop()
+  const timeOfRow = 'SELECT views AS time FROM products WHERE id = 2'
+  const earlier: unknown[] = []
+  await follower.transaction(async (tx) => {
+    // The trial finds no stock, and so does not read the time.
+    await tx.exec("UPDATE products SET views = iif(stock, unixepoch('subsec'), 0) WHERE id = 2")
+    await sleep(50)
+    await other.run("UPDATE products SET stock = 1, views = unixepoch('subsec') WHERE id = 2")
+    earlier.push((await other.get(timeOfRow))?.time)
+  }, optimistic)
+  expect(earlier).toHaveLength(1)
+  expect((await other.get(timeOfRow))?.time).toBeGreaterThan(Number(earlier[0]))
+})
+
 test('a transaction follows the writes that its program has called before it', async () => {
   const { follower, other, sleep } = await openShop()
   const holding = checkOut(other, () => sleep(50))
