@@ -78,7 +78,7 @@ export class Connection {
   /** Runs the statements between BEGIN and COMMIT as one write. */
   async runTogether(statements: readonly BoundStatement[]): Promise<Table[]> {
     const tables = await this.#session.tablesInSteps(statements, this.#callSettings)
-    this.#shared.rebuilds.noteCopy(statements.at(-1)?.sql ?? '')
+    await this.#shared.rebuilds.noteWrites(statements)
     return tables
   }
 
@@ -162,7 +162,7 @@ export class Connection {
     const { rebuilds } = this.#shared
     try {
       const table = await this.#session.table(sql, params, this.#callSettings)
-      if (kind === 'write') rebuilds.noteCopy(sql)
+      if (kind === 'write') await rebuilds.noteWrites([bound])
       return table
     } catch (error) {
       if (kind === 'query' && exceedsRemoteLimit(error)) {
@@ -178,7 +178,7 @@ export class Connection {
   async #begin(isReadOnly: boolean, savepoints: Open['savepoints']): Promise<void> {
     try {
       const transaction = await this.#session.begin(this.#callSettings)
-      this.#state.enter({ kind: 'open', transaction, isReadOnly, savepoints })
+      this.#state.enter({ kind: 'open', transaction, isReadOnly, savepoints, writes: [] })
     } catch (error) {
       await this.failBegin(error)
       throw error
@@ -198,6 +198,7 @@ export class Connection {
       case 'release':
       case 'rollbackTo':
         await transaction.exec(bound.sql)
+        if (statement.kind === 'rollbackTo') open.writes.push({ sql: bound.sql })
         if (followSavepoint(open.savepoints, statement) === 0) await this.#commit(open)
         return noResult
       case 'query':
@@ -209,10 +210,12 @@ export class Connection {
           throw new StatementError('SQLITE_READONLY', 'a read-only transaction cannot write')
         }
     }
-    return await transaction.table(bound.sql, bound.params)
+    const table = await transaction.table(bound.sql, bound.params)
+    if (statement.kind === 'write') open.writes.push({ sql: bound.sql })
+    return table
   }
 
-  async #commit({ transaction }: Open): Promise<void> {
+  async #commit({ transaction, writes }: Open): Promise<void> {
     try {
       await transaction.commit()
       this.#state.enter(autocommit)
@@ -220,6 +223,7 @@ export class Connection {
       await this.#rollBackInto({ kind: 'commitFailed', error })
       throw error
     }
+    await this.#shared.rebuilds.noteWrites(writes)
   }
 }
 

@@ -7,39 +7,59 @@
 
 import { quotedName } from '../engine/driver.ts'
 import { SqlError } from '../engine/errors.ts'
+import { outlineOf } from '../engine/outline.ts'
 import { tokensOf } from '../engine/sql-text.ts'
-import { comparableName, namedTables, tablesOfCopy } from '../foreign-keys/statement-text.ts'
+import { tablesIn } from '../engine/table-names.ts'
+import { comparableName } from '../foreign-keys/statement-text.ts'
 import type { Session } from '../session/session.ts'
 
 /** A copy that is older at its table's DROP is the leftover of a failed migration. */
 const copyMs = 60_000
 
+/** Drizzle begins the name of a table's copy with this. */
+const copyPrefix = '__new_'
+
 export class Rebuilds {
   readonly #session: Session
   /** The tables whose copy has been renamed ahead of the client's statement. */
   readonly #renamed = new Set<string>()
-  /** The table that Drizzle has copied last, unless a write has changed it since. */
-  #copy: { readonly table: string; readonly madeAt: number } | null = null
+  /** When each table's copy was last filled, unless a write has changed the table since. */
+  readonly #copies = new Map<string, number>()
 
   constructor(shared: Session) {
     this.#session = shared.separate()
     this.#session.foreignKeys.set('off')
   }
 
-  /** Follows a write that has succeeded alone, or at the end of a batch. */
-  noteCopy(sql: string): void {
-    const now = this.#session.clock.now()
-    const [target, source] = sql.includes('__new_') ? tablesOfCopy(sql) : []
-    if (source !== undefined && target === `__new_${source}`) {
-      this.#copy = { table: source, madeAt: now }
-    } else if (this.#copy !== null && this.#hasCurrentCopy(this.#copy.table)) {
-      if (namedTables(sql)[0] === this.#copy.table) this.#copy = null
+  /** Follows the statements of a write that has been committed. */
+  async noteWrites(statements: readonly { readonly sql: string }[]): Promise<void> {
+    const { clock } = this.#session
+    for (const [table, madeAt] of this.#copies) {
+      if (clock.now() >= madeAt + copyMs) this.#copies.delete(table)
+    }
+    for (const { sql } of statements) {
+      if (this.#copies.size === 0 && !sql.includes(copyPrefix)) continue
+      this.#noteWrite(sql)
+      await clock.pace?.()
     }
   }
 
+  #noteWrite(sql: string): void {
+    const outerTokens = outlineOf(sql).filter(({ depth }) => depth === 0)
+    const words = outerTokens.map(({ text }) => text)
+    // ROLLBACK TO may have undone a copy, and so restored an outdated one.
+    if (words[0] === 'rollback') this.#copies.clear()
+    if (words[0] === 'select') return
+    const target = comparableName(tablesIn(outerTokens)[0] ?? '')
+    const addsRows = words.includes(words[0] === 'create' ? 'as' : 'into')
+    if (addsRows && target.startsWith(copyPrefix)) {
+      this.#copies.set(target.slice(copyPrefix.length), this.#session.clock.now())
+    } else this.#copies.delete(target)
+  }
+
   #hasCurrentCopy(table: string): boolean {
-    const copy = this.#copy
-    return copy?.table === comparableName(table) && this.#session.clock.now() < copy.madeAt + copyMs
+    const madeAt = this.#copies.get(comparableName(table)) ?? -Infinity
+    return this.#session.clock.now() < madeAt + copyMs
   }
 
   /**
@@ -53,8 +73,8 @@ export class Rebuilds {
     const isNext = renamedTo(nextSql)?.toLowerCase() === table.toLowerCase()
     // Without a script, only Drizzle's name for the copy is distinct enough to rely on.
     if (!isNext && !this.#hasCurrentCopy(table)) throw error
-    this.#copy = null
-    const ofDrizzle = `ALTER TABLE ${quotedName(`__new_${table}`)} RENAME TO ${quotedName(table)}`
+    this.#copies.delete(comparableName(table))
+    const ofDrizzle = `ALTER TABLE ${quotedName(copyPrefix + table)} RENAME TO ${quotedName(table)}`
     await this.#session.tables([{ sql }, { sql: isNext ? nextSql : ofDrizzle }]).catch((second) => {
       throw second instanceof SqlError && second.code === 'SQLITE_ERROR' ? error : second
     })

@@ -4,7 +4,7 @@ import type { ConnectionKind } from '../../src/foreign-keys/connection-keys.ts'
 import { foreignKeysOff as off, foreignKeysOn as on } from '../../src/foreign-keys/pragma.ts'
 import { libsqlHandler } from '../../src/libsql.ts'
 import { Session } from '../../src/session/session.ts'
-import { close, execute, RawStream } from '../hrana/hrana.ts'
+import { close, execute, RawStream, transactionBatch } from '../hrana/hrana.ts'
 import { requireDriver, SimulatedCopy } from '../transactions/simulated.ts'
 
 beforeEach(requireDriver)
@@ -195,4 +195,46 @@ test.each(['nothing', 'a pause', 'a write'])("Drizzle's copy, %s, and a DROP", a
   const { code } = await send('DROP TABLE users')
   const expected = between === 'nothing' ? [undefined, ['BOB']] : ['SQLITE_CONSTRAINT', ['Bob']]
   expect([code, await owners()]).toEqual(expected)
+})
+
+const copyUsers = 'INSERT INTO __new_users SELECT id, upper(name) FROM users'
+const addZoe = "INSERT INTO users VALUES (3, 'Zoe')"
+const oneByOne = (...statements: string[]) => statements.map((sql) => execute(sql))
+
+/** Sends the requests beside an outdated copy, and then DROP TABLE on another stream. */
+async function dropAfter(requests: object[]) {
+  const outdated = `${users.replace('users', '__new_users')}; CREATE TABLE __new_pets (name);
+    INSERT INTO __new_users VALUES (2, 'outdated')`
+  const { copy, owners } = open('streams', `${family}; ${outdated}`)
+  const handler = libsqlHandler(copy.db)
+  await new RawStream(handler).send(...requests, close)
+  const [{ code }] = await new RawStream(handler).send(execute('DROP TABLE users'), close)
+  return [code, await owners()]
+}
+
+const refill = copyUsers.replace('INSERT', 'REPLACE')
+
+test.each([
+  ['before another copy', oneByOne(refill, "INSERT INTO __new_pets VALUES ('Rex')")],
+  ['with a subquery', oneByOne(`${refill} WHERE id IN (SELECT owner FROM notes)`)],
+  ['after WITH', oneByOne(`WITH a AS (SELECT * FROM users) ${refill.replace(/users$/, 'a')}`)],
+  ['with values', oneByOne("REPLACE INTO __new_users VALUES (2, 'BOB')")],
+  ['within a batch', [transactionBatch(refill, 'UPDATE __new_users SET id = id')]],
+  ['in a transaction', oneByOne('BEGIN', refill, 'COMMIT')],
+])('a copy that was filled %s replaces its table', async (_, requests) => {
+  expect(await dropAfter(requests)).toEqual([undefined, ['BOB']])
+})
+
+test.each([
+  ['only updated', oneByOne('UPDATE __new_users SET id = id')],
+  ['rolled back', oneByOne('BEGIN', refill, 'ROLLBACK')],
+  ['undone', oneByOne('BEGIN', 'SAVEPOINT a', refill, 'ROLLBACK TO a', 'COMMIT')],
+  ['outdated by a batch', [execute(refill), transactionBatch(addZoe, 'SELECT 1')]],
+  ['outdated by a transaction', oneByOne(refill, 'BEGIN', addZoe, 'COMMIT')],
+  [
+    'outdated before a savepoint',
+    oneByOne(refill, 'BEGIN', addZoe, 'SAVEPOINT a', 'ROLLBACK TO a', 'COMMIT'),
+  ],
+])('a copy that was %s does not replace its table', async (_, requests) => {
+  expect(await dropAfter(requests)).toEqual(['SQLITE_CONSTRAINT', ['Bob']])
 })
