@@ -18,7 +18,9 @@ const migrations = ['CREATE TABLE guests (id INTEGER PRIMARY KEY, name TEXT, mai
 const machines = { db: defineDatabase({ migrations }) }
 const store = await openStore({ dataDir, machines, timeoutMs: 120_000 })
 await store.ready()
-const { db } = store.machines
+const handler = libsqlHandler(store.machines.db)
+// Node loads its classes for `fetch` at their first use, which takes longer than most turns.
+await handler(new Request('http://kontiki.invalid/v2'))
 
 const rows: Row[] = []
 const startMs = cpuMs()
@@ -72,7 +74,7 @@ async function putUntilAnswer(): Promise<number> {
 
 async function sendRequest(): Promise<void> {
   const init = { method: 'POST', body: createReadStream(input), duplex: 'half' } as const
-  const response = await libsqlHandler(db)(new Request('http://kontiki.invalid/v2/pipeline', init))
+  const response = await handler(new Request('http://kontiki.invalid/v2/pipeline', init))
   for await (const chunk of response.body ?? []) {
     const bytes = Buffer.from(chunk.buffer, chunk.byteOffset, chunk.length)
     const errorAt = bytes.indexOf('message')
