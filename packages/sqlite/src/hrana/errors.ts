@@ -86,7 +86,9 @@ export function toWireError(error: unknown, extendedCodes: boolean): WireError {
     return { message: `${message}; to load a dump, pipe it into \`kontiki sql\``, code }
   }
   const isResult = error instanceof SqlError && message.startsWith('the result has more than')
-  return { message, code: isResult ? 'RESPONSE_TOO_LARGE' : (equivalentCodes.get(code) ?? code) }
+  if (!isResult) return { message, code: equivalentCodes.get(code) ?? code }
+  const ofWrite = 'if this is a write, it was undone: let its RETURNING return less'
+  return { message: `${message}; ${ofWrite}`, code: 'RESPONSE_TOO_LARGE' }
 }
 
 function sqliteError(code: string, message: string, extendedCodes: boolean): WireError {

@@ -335,3 +335,10 @@ test.each(['PRAGMA writable_schema=ON', 'ANALYZE sqlite_schema'])(
     expect(error).toEqual({ code: 'REFUSED', message: expect.stringContaining('`kontiki sql`') })
   },
 )
+
+test('a write that returns too much says that it was undone', async () => {
+  const { db, stream } = start(schema)
+  const [error] = await stream.send(execute(`${insert('zeroblob(2e6)')} RETURNING a`))
+  expect(error.message).toMatch(/it was undone: let its RETURNING return less$/)
+  expect(await stored(db)).toEqual([])
+})
