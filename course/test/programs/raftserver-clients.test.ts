@@ -44,6 +44,31 @@ function byte(value: number): string {
   return value.toString(16).padStart(2, '0')
 }
 
+/**
+ * Sends a ClientRequest, and returns the answer without BacklogMs and OthersBacklogMs. These last
+ * two fields appear only if the host is busy.
+ */
+async function sendCommand(port: number, request: string): Promise<string> {
+  return withoutBacklog(await exchange(port, request))
+}
+
+function withoutBacklog(answer: string): string {
+  const varint = '(?: [89a-f].)* [0-7].'
+  const pattern = `^9a 02 (..) (.* 30 [0-7].)( 38${varint}(?: 40${varint})?)$`
+  const [, length = '', fields, backlog] = new RegExp(pattern).exec(answer) ?? []
+  if (backlog === undefined) return answer
+  const backlogBytes = backlog.length / ' 00'.length
+  return `9a 02 ${byte(Number.parseInt(length, 16) - backlogBytes)} ${fields}`
+}
+
+test.for([
+  '9a 02 09 08 02 10 01 2a 01 34 30 04',
+  '9a 02 0b 08 02 10 01 2a 01 34 30 04 38 0f',
+  '9a 02 0e 08 02 10 01 2a 01 34 30 04 38 96 01 40 0a',
+])('the comparison of bytes ignores the backlog in %s', (answer) => {
+  expect(withoutBacklog(answer)).toBe('9a 02 09 08 02 10 01 2a 01 34 30 04')
+})
+
 test('an exchange of Figure 6.1 over UDP, in bytes', async () => {
   await withCluster({ hosts: hosts(3), isSteady: true }, async (cluster) => {
     await cluster.start()
@@ -63,7 +88,7 @@ test('an exchange of Figure 6.1 over UDP, in bytes', async () => {
     // ClientRequest (34) { RequestId 2, ClientId, SequenceNum 1, LowestUnanswered 1, Command "x" }
     const request = `92 02 0b 08 02 10 ${clientId} 18 01 20 01 2a 01 78`
     // ClientResponse (35) { RequestId 2, Status OK, Response: its index as text, Index }
-    const first = await exchange(port, request)
+    const first = await sendCommand(port, request)
     expect(first).toMatch(/^9a 02 0[9a] 08 02 10 01 2a 0[12] ([0-9a-f]{2} ){1,2}30 [0-7][0-9a-f]$/)
     const index = Number.parseInt(first.slice(-2), 16)
     const response = textHex(String(index))
@@ -73,7 +98,7 @@ test('an exchange of Figure 6.1 over UDP, in bytes', async () => {
       `9a 02 ${byte(8 + responseLength)} 08 02 10 01 2a ${length} ${response} 30 ${byte(index)}`,
     )
     // The same request again, with the same number: the same answer, and no second effect.
-    expect(await exchange(port, request)).toBe(first)
+    expect(await sendCommand(port, request)).toBe(first)
 
     // ClientQueryRequest (36) { RequestId 3, Query: that index }
     const question = `a2 02 ${byte(4 + responseLength)} 08 03 1a ${length} ${response}`
@@ -84,7 +109,7 @@ test('an exchange of Figure 6.1 over UDP, in bytes', async () => {
 
     // ClientRequest of a session that never existed: number 99999 (9f 8d 06).
     // ClientResponse { RequestId 4, Status SESSION_EXPIRED, Message, Index }
-    const expired = await exchange(port, '92 02 0d 08 04 10 9f 8d 06 18 01 20 01 2a 01 79')
+    const expired = await sendCommand(port, '92 02 0d 08 04 10 9f 8d 06 18 01 20 01 2a 01 79')
     const why = textHex('there is no such session')
     expect(expired).toMatch(new RegExp(`^9a 02 20 08 04 10 03 1a 18 ${why} 30 [0-7][0-9a-f]$`))
 
