@@ -113,7 +113,9 @@ export const limits: Readonly<Record<string, Readonly<Record<string, string>>>> 
   'sqlite/src/adapters/knex/client.ts': { max: "connections in Knex's pool | {} |" },
   'sqlite/src/client/sql-summary.ts': { sqlLengthMax: 'at most {} characters of SQL' },
   'sqlite/src/client/telemetry.ts': { batchTextsMax: 'and {} different statements' },
-  'sqlite/src/client/transaction.ts': { exclusiveHoldMs: 'a pause within a migration | {} |' },
+  'sqlite/src/client/transaction-settings.ts': {
+    exclusiveHoldMs: 'a pause within a migration | {} |',
+  },
   'sqlite/src/engine/pieces.ts': {
     writeBytesMax: 'or transaction, with its values | {} bytes',
     pieceBytes: 'pieces of {} |',
