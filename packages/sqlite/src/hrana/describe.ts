@@ -4,7 +4,7 @@ import { Pace } from 'kontiki/internal/base/steps.js'
 import { SqlError } from '../engine/errors.ts'
 import { outlineOf } from '../engine/outline.ts'
 import { runPaced } from '../engine/paced.ts'
-import type { Token } from '../engine/sql-text.ts'
+import { changedTable } from './changed-table.ts'
 import type { Connection } from './connection.ts'
 import { bindStatement, type Column, columnsOf } from './results.ts'
 import { onlyStatement, readScript, type Script, unlessRefused } from './script.ts'
@@ -65,13 +65,6 @@ function queryWithSameColumns({ sql, kind, verb, returnsRows }: Statement): stri
   const source = sql.slice(table?.start, table?.end)
   const commonTables = sql.slice(0, tokens[verbAt]?.start)
   return `${commonTables} SELECT ${sql.slice(returning?.end)} FROM ${source}`
-}
-
-/** Finds the table in the tokens after a verb, such as `OR IGNORE INTO main.seats`. */
-function changedTable(tokens: readonly Token[]): Token | undefined {
-  let at = tokens[0]?.text === 'or' ? 2 : 0
-  if (tokens[at]?.text === 'into' || tokens[at]?.text === 'from') at += 1
-  return tokens[at + 1]?.text === '.' ? tokens[at + 2] : tokens[at]
 }
 
 /** Removes the suffixes, as in `id:1`, with which a subquery makes the names of columns unique. */

@@ -9,15 +9,19 @@ import { quotedName } from '../engine/driver.ts'
 import { SqlError } from '../engine/errors.ts'
 import { outlineOf } from '../engine/outline.ts'
 import { tokensOf } from '../engine/sql-text.ts'
-import { tablesIn } from '../engine/table-names.ts'
 import { comparableName } from '../foreign-keys/statement-text.ts'
 import type { Session } from '../session/session.ts'
+import { changedTable } from './changed-table.ts'
 
 /** A copy that is older at its table's DROP is the leftover of a failed migration. */
 const copyMs = 60_000
 
 /** Drizzle begins the name of a table's copy with this. */
 const copyPrefix = '__new_'
+const copyPattern = new RegExp(copyPrefix, 'i')
+
+/** The verbs that can follow the tables of a WITH clause. */
+const verbPattern = /^(select|insert|replace|update|delete)$/
 
 export class Rebuilds {
   readonly #session: Session
@@ -37,23 +41,32 @@ export class Rebuilds {
     for (const [table, madeAt] of this.#copies) {
       if (clock.now() >= madeAt + copyMs) this.#copies.delete(table)
     }
+    const filled = new Set<string>()
     for (const { sql } of statements) {
-      if (this.#copies.size === 0 && !sql.includes(copyPrefix)) continue
-      this.#noteWrite(sql)
+      if (this.#copies.size === 0 && !copyPattern.test(sql)) continue
+      this.#noteWrite(sql, filled)
       await clock.pace?.()
     }
   }
 
-  #noteWrite(sql: string): void {
+  /** `filled` collects the tables whose copies the statement's transaction has filled. */
+  #noteWrite(sql: string, filled: Set<string>): void {
     const outerTokens = outlineOf(sql).filter(({ depth }) => depth === 0)
     const words = outerTokens.map(({ text }) => text)
-    // ROLLBACK TO may have undone a copy, and so restored an outdated one.
-    if (words[0] === 'rollback') this.#copies.clear()
-    if (words[0] === 'select') return
-    const target = comparableName(tablesIn(outerTokens)[0] ?? '')
+    if (words[0] === 'rollback') {
+      // ROLLBACK TO may have undone a copy, and so restored an outdated one.
+      for (const table of filled) this.#copies.delete(table)
+      filled.clear()
+      return
+    }
+    const verbAt = words[0] === 'with' ? words.findIndex((word) => verbPattern.test(word)) : 0
+    if (words[verbAt] === 'select') return
+    const target = comparableName(changedTable(outerTokens.slice(verbAt + 1))?.name ?? '')
     const addsRows = words.includes(words[0] === 'create' ? 'as' : 'into')
     if (addsRows && target.startsWith(copyPrefix)) {
-      this.#copies.set(target.slice(copyPrefix.length), this.#session.clock.now())
+      const table = target.slice(copyPrefix.length)
+      this.#copies.set(table, this.#session.clock.now())
+      filled.add(table)
     } else this.#copies.delete(target)
   }
 

@@ -213,6 +213,16 @@ async function dropAfter(requests: object[]) {
 }
 
 const refill = copyUsers.replace('INSERT', 'REPLACE')
+const createCopy =
+  'CREATE TABLE IF NOT EXISTS __new_users AS SELECT id, upper(name) name FROM users'
+// A table from CREATE TABLE AS has no primary key to which the notes could refer.
+const referToColumn = [
+  'DROP TABLE notes',
+  'CREATE TABLE notes (owner REFERENCES users (id))',
+  'INSERT INTO notes VALUES (2)',
+]
+const indexCopy = 'CREATE UNIQUE INDEX user_ids ON __new_users (id)'
+const countAfterWith = 'WITH a AS (SELECT 1) SELECT count(*) FROM users'
 
 test.each([
   ['before another copy', oneByOne(refill, "INSERT INTO __new_pets VALUES ('Rex')")],
@@ -221,6 +231,17 @@ test.each([
   ['with values', oneByOne("REPLACE INTO __new_users VALUES (2, 'BOB')")],
   ['within a batch', [transactionBatch(refill, 'UPDATE __new_users SET id = id')]],
   ['in a transaction', oneByOne('BEGIN', refill, 'COMMIT')],
+  ['with the name of its schema', oneByOne(refill.replace('__new', 'main.__new'))],
+  ['in upper case', oneByOne(refill.toUpperCase())],
+  ['by CREATE TABLE', oneByOne(...referToColumn, 'DROP TABLE __new_users', createCopy, indexCopy)],
+  [
+    'before an unrelated ROLLBACK TO',
+    oneByOne(refill, 'BEGIN', 'SAVEPOINT a', 'ROLLBACK TO a', 'COMMIT'),
+  ],
+  [
+    'before a query after WITH',
+    [execute(refill), transactionBatch('DELETE FROM __new_pets', countAfterWith)],
+  ],
 ])('a copy that was filled %s replaces its table', async (_, requests) => {
   expect(await dropAfter(requests)).toEqual([undefined, ['BOB']])
 })
@@ -229,6 +250,10 @@ test.each([
   ['only updated', oneByOne('UPDATE __new_users SET id = id')],
   ['rolled back', oneByOne('BEGIN', refill, 'ROLLBACK')],
   ['undone', oneByOne('BEGIN', 'SAVEPOINT a', refill, 'ROLLBACK TO a', 'COMMIT')],
+  ['outdated by UPDATE OR IGNORE', oneByOne(refill, 'UPDATE OR IGNORE users SET name = name')],
+  ['outdated through its schema', oneByOne(refill, addZoe.replace('users', 'main.users'))],
+  ['outdated after WITH', oneByOne(refill, `WITH a AS (SELECT * FROM notes) ${addZoe}`)],
+  ['outdated by ALTER TABLE', oneByOne(refill, 'ALTER TABLE main.users ADD COLUMN age')],
   ['outdated by a batch', [execute(refill), transactionBatch(addZoe, 'SELECT 1')]],
   ['outdated by a transaction', oneByOne(refill, 'BEGIN', addZoe, 'COMMIT')],
   [
