@@ -4,7 +4,7 @@ import { Pace } from 'kontiki/internal/base/steps.js'
 import { SqlError } from '../engine/errors.ts'
 import { outlineOf } from '../engine/outline.ts'
 import { runPaced } from '../engine/paced.ts'
-import { changedTable } from './changed-table.ts'
+import { changedTable, indexOfVerb } from './changed-table.ts'
 import type { Connection } from './connection.ts'
 import { bindStatement, type Column, columnsOf } from './results.ts'
 import { onlyStatement, readScript, type Script, unlessRefused } from './script.ts'
@@ -59,7 +59,7 @@ function queryWithSameColumns({ sql, kind, verb, returnsRows }: Statement): stri
   if (verb === 'pragma' || verb === 'explain') return sql
   if (kind === 'query') return `SELECT * FROM (${sql}) LIMIT 0`
   const tokens = outlineOf(sql).filter(({ depth }) => depth === 0)
-  const verbAt = tokens.findIndex(({ text }) => text === verb)
+  const verbAt = indexOfVerb(tokens)
   const returning = tokens.findLast(({ text }) => text === 'returning')
   const table = changedTable(tokens.slice(verbAt + 1))
   const source = sql.slice(table?.start, table?.end)

@@ -11,7 +11,7 @@ import { outlineOf } from '../engine/outline.ts'
 import { tokensOf } from '../engine/sql-text.ts'
 import { comparableName } from '../foreign-keys/statement-text.ts'
 import type { Session } from '../session/session.ts'
-import { changedTable } from './changed-table.ts'
+import { changedTable, indexOfVerb } from './changed-table.ts'
 
 /** A copy that is older at its table's DROP is the leftover of a failed migration. */
 const copyMs = 60_000
@@ -20,23 +20,28 @@ const copyMs = 60_000
 const copyPrefix = '__new_'
 const copyPattern = new RegExp(copyPrefix, 'i')
 
-/** The verbs that can follow the tables of a WITH clause. */
-const verbPattern = /^(select|insert|replace|update|delete)$/
-
 export class Rebuilds {
   readonly #session: Session
   /** The tables whose copy has been renamed ahead of the client's statement. */
   readonly #renamed = new Set<string>()
   /** When each table's copy was last filled, unless a write has changed the table since. */
   readonly #copies = new Map<string, number>()
+  /** Settles when all writes so far have been followed. */
+  #noted: Promise<unknown> = Promise.resolve()
 
   constructor(shared: Session) {
     this.#session = shared.separate()
     this.#session.foreignKeys.set('off')
   }
 
-  /** Follows the statements of a write that has been committed. */
-  async noteWrites(statements: readonly { readonly sql: string }[]): Promise<void> {
+  /** Follows the statements of a write that has been committed, after those of earlier writes. */
+  noteWrites(statements: readonly { readonly sql: string }[]): Promise<void> {
+    const noted = this.#noted.then(() => this.#noteInSteps(statements))
+    this.#noted = noted.catch(() => {})
+    return noted
+  }
+
+  async #noteInSteps(statements: readonly { readonly sql: string }[]): Promise<void> {
     const { clock } = this.#session
     for (const [table, madeAt] of this.#copies) {
       if (clock.now() >= madeAt + copyMs) this.#copies.delete(table)
@@ -59,10 +64,12 @@ export class Rebuilds {
       filled.clear()
       return
     }
-    const verbAt = words[0] === 'with' ? words.findIndex((word) => verbPattern.test(word)) : 0
+    const verbAt = indexOfVerb(outerTokens)
     if (words[verbAt] === 'select') return
     const target = comparableName(changedTable(outerTokens.slice(verbAt + 1))?.name ?? '')
-    const addsRows = words.includes(words[0] === 'create' ? 'as' : 'into')
+    // CREATE TABLE IF NOT EXISTS may have left an outdated copy as it was.
+    const createsRows = words[0] === 'create' && words[2] !== 'if' && words.includes('as')
+    const addsRows = createsRows || words.includes('into')
     if (addsRows && target.startsWith(copyPrefix)) {
       const table = target.slice(copyPrefix.length)
       this.#copies.set(table, this.#session.clock.now())
@@ -83,6 +90,7 @@ export class Rebuilds {
     const hasOrphans = error instanceof SqlError && error.code === 'SQLITE_CONSTRAINT_FOREIGNKEY'
     const table = hasOrphans ? droppedTable(sql) : null
     if (table === null) throw error
+    await this.#noted
     const isNext = renamedTo(nextSql)?.toLowerCase() === table.toLowerCase()
     // Without a script, only Drizzle's name for the copy is distinct enough to rely on.
     if (!isNext && !this.#hasCurrentCopy(table)) throw error
@@ -102,11 +110,11 @@ export class Rebuilds {
 }
 
 function droppedTable(sql: string): string | null {
-  return lastNameIf(/^drop table (if exists )?\S+$/, sql)
+  return lastNameIf(/^drop table (if exists )?(\S+ \. )?\S+$/, sql)
 }
 
 function renamedTo(sql: string): string | null {
-  return lastNameIf(/^alter table \S+ rename to \S+$/, sql)
+  return lastNameIf(/^alter table (\S+ \. )?\S+ rename to \S+$/, sql)
 }
 
 /** Returns the last word of a statement without its quotes, if the statement has this form. */

@@ -2,6 +2,7 @@
 import { beforeEach, expect, test } from 'vitest'
 import type { ConnectionKind } from '../../src/foreign-keys/connection-keys.ts'
 import { foreignKeysOff as off, foreignKeysOn as on } from '../../src/foreign-keys/pragma.ts'
+import { Rebuilds } from '../../src/hrana/rebuilds.ts'
 import { libsqlHandler } from '../../src/libsql.ts'
 import { Session } from '../../src/session/session.ts'
 import { close, execute, RawStream, transactionBatch } from '../hrana/hrana.ts'
@@ -213,8 +214,8 @@ async function dropAfter(requests: object[]) {
 }
 
 const refill = copyUsers.replace('INSERT', 'REPLACE')
-const createCopy =
-  'CREATE TABLE IF NOT EXISTS __new_users AS SELECT id, upper(name) name FROM users'
+const createCopy = 'CREATE TABLE __new_users AS SELECT id, upper(name) name FROM users'
+const withReplace = 'WITH replace AS (SELECT 1)'
 // A table from CREATE TABLE AS has no primary key to which the notes could refer.
 const referToColumn = [
   'DROP TABLE notes',
@@ -228,6 +229,7 @@ test.each([
   ['before another copy', oneByOne(refill, "INSERT INTO __new_pets VALUES ('Rex')")],
   ['with a subquery', oneByOne(`${refill} WHERE id IN (SELECT owner FROM notes)`)],
   ['after WITH', oneByOne(`WITH a AS (SELECT * FROM users) ${refill.replace(/users$/, 'a')}`)],
+  ['after WITH replace', oneByOne(`${withReplace} ${refill}`)],
   ['with values', oneByOne("REPLACE INTO __new_users VALUES (2, 'BOB')")],
   ['within a batch', [transactionBatch(refill, 'UPDATE __new_users SET id = id')]],
   ['in a transaction', oneByOne('BEGIN', refill, 'COMMIT')],
@@ -248,11 +250,13 @@ test.each([
 
 test.each([
   ['only updated', oneByOne('UPDATE __new_users SET id = id')],
+  ['not created again', oneByOne(createCopy.replace('TABLE', 'TABLE IF NOT EXISTS'))],
   ['rolled back', oneByOne('BEGIN', refill, 'ROLLBACK')],
   ['undone', oneByOne('BEGIN', 'SAVEPOINT a', refill, 'ROLLBACK TO a', 'COMMIT')],
   ['outdated by UPDATE OR IGNORE', oneByOne(refill, 'UPDATE OR IGNORE users SET name = name')],
   ['outdated through its schema', oneByOne(refill, addZoe.replace('users', 'main.users'))],
   ['outdated after WITH', oneByOne(refill, `WITH a AS (SELECT * FROM notes) ${addZoe}`)],
+  ['outdated after WITH replace', oneByOne(refill, `${withReplace} ${addZoe}`)],
   ['outdated by ALTER TABLE', oneByOne(refill, 'ALTER TABLE main.users ADD COLUMN age')],
   ['outdated by a batch', [execute(refill), transactionBatch(addZoe, 'SELECT 1')]],
   ['outdated by a transaction', oneByOne(refill, 'BEGIN', addZoe, 'COMMIT')],
@@ -262,4 +266,31 @@ test.each([
   ],
 ])('a copy that was %s does not replace its table', async (_, requests) => {
   expect(await dropAfter(requests)).toEqual(['SQLITE_CONSTRAINT', ['Bob']])
+})
+
+test('a rebuild can name the schema in its DROP and its RENAME', async () => {
+  const { copy, owners } = open('streams')
+  const statements = oneByOne(
+    users.replace('users', '__new_users'),
+    copyUsers,
+    'DROP TABLE main.users',
+    'ALTER TABLE "main".__new_users RENAME TO users',
+  )
+  const results = await new RawStream(libsqlHandler(copy.db)).send(...statements, close)
+  expect(results.filter(({ code }) => code !== undefined)).toEqual([])
+  expect(await owners()).toEqual(['BOB'])
+})
+
+test.each(['during', 'after'])('a DROP %s a long batch sees the next write', async (when) => {
+  const { copy, orm } = open('streams', `${family}; ${users.replace('users', '__new_users')}`)
+  await copy.db.run(copyUsers)
+  const orphans = await copy.db.run('INSERT INTO notes VALUES (7)').catch((error) => error)
+  expect(orphans.code).toBe('SQLITE_CONSTRAINT_FOREIGNKEY')
+  const rebuilds = new Rebuilds(orm)
+  await rebuilds.noteWrites([{ sql: refill }])
+  const batch = rebuilds.noteWrites(Array(100).fill({ sql: refill }))
+  const noted = Promise.all([batch, rebuilds.noteWrites([{ sql: addZoe }])])
+  if (when === 'after') await noted
+  await expect(rebuilds.dropAndRename(orphans, 'DROP TABLE users')).rejects.toBe(orphans)
+  await noted
 })

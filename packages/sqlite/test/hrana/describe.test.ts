@@ -54,3 +54,9 @@ test('a description follows the schema, and accepts a table without a rowid', as
   expect(await describe(insert)).toMatchObject({ cols: [{ name: 'id' }] })
   expect(await stream.codes(insert, 'COMMIT')).toEqual(['ok', 'ok'])
 })
+
+test('a table of a WITH clause can have the name of the verb', async () => {
+  const { describe } = await start()
+  const sql = 'WITH replace AS (SELECT 1) REPLACE INTO t (a) SELECT * FROM replace RETURNING id'
+  expect(await describe(sql)).toMatchObject({ cols: [{ name: 'id' }] })
+})
