@@ -18,7 +18,9 @@ const pm2 = join(home, 'node_modules/pm2/bin/pm2')
 
 function visit(port: number): Promise<{ pid: number; revision: number }> {
   return new Promise((resolve, reject) => {
-    get({ host: '127.0.0.1', port, agent: false }, (response) => {
+    // Longer than the store's timeout, so that only a lost request reaches it.
+    const signal = AbortSignal.timeout(90_000)
+    get({ host: '127.0.0.1', port, agent: false, signal }, (response) => {
       resolve(json(response) as never)
     }).on('error', reject)
   })

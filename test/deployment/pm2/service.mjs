@@ -1,4 +1,5 @@
 // A web service as pm2 runs it: each request changes the store, and a task runs every 5 s.
+import cluster from 'node:cluster'
 import { appendFileSync } from 'node:fs'
 import { createServer } from 'node:http'
 import { openStore } from 'kontiki'
@@ -27,6 +28,6 @@ process.once('SIGINT', () => {
   server.close(async () => {
     await store.close()
     appendFileSync('closed.txt', '.')
-    process.exit()
+    cluster.worker.disconnect().once('disconnect', () => process.exit())
   })
 })
