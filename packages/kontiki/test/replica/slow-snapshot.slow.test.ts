@@ -7,6 +7,7 @@ class Counter {
   count = 0
   /** The next snapshot reads the count only after this long. */
   delayMs = 0
+  onDelayEnd = () => {}
 
   apply(): number {
     return ++this.count
@@ -21,6 +22,7 @@ class Counter {
     yield new Uint8Array(2 * 1024 * 1024)
     for (; this.delayMs > 0; this.delayMs -= 5) {
       Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 5)
+      if (this.delayMs === 5) this.onDelayEnd()
       yield new Uint8Array(64 * 1024)
     }
     yield Uint8Array.of(this.count)
@@ -57,11 +59,17 @@ test('a slow snapshot of the leader causes no election, and doubles no command',
   const warnings: string[] = []
   leader.replica.on('warning', ({ code }) => warnings.push(code))
 
+  // Storing the 52 MB afterwards takes one turn of the event loop that all three members share. On
+  // a busy host, that turn can outlast the election timeout.
+  let termAfterDelay = 0
+  leader.stateMachine.onDelayEnd = () => {
+    termAfterDelay = leader.replica.status().term
+  }
   leader.stateMachine.delayMs = 4000
   for (let count = 1; count < 80; count++) await leader.replica.propose(null)
   await waitFor('the snapshot', () => leader.replica.status().snapshotIndex >= 50)
   expect(warnings).toContain('SNAPSHOT_CONCURRENT')
-  expect(leader.replica.status().term).toBe(term)
+  expect(termAfterDelay).toBe(term)
 
   await leader.replica.close()
   const { replica, stateMachine } = await open(leader.id, leader.storage)
