@@ -112,3 +112,13 @@ test('each release runs the tests of a change, and those that catch a listed mut
   const isRequired = (file: string) => ofChange.includes(file) || results.includes(file)
   expect(listed('rotating-tests').filter(isRequired)).toEqual([])
 })
+
+test('two parts of `all` run the file that the shards of its lane leave out', (context) => {
+  requireLinux(context, 'bash')
+  const halves = ['threads-before', 'threads-after']
+  const { stdout } = runWithStatus(0, ['all-alone:1/4', ...halves], '$*')
+  const [, file = 'none'] = /--exclude=(\S+)/.exec(stdout) ?? []
+  expect(existsSync(join(root, file))).toBe(true)
+  expect(stdout.split(`-- ${file} --testNamePattern`)).toHaveLength(3)
+  expect(runWithStatus(0, ['parts']).stdout).toContain(halves.join('\n'))
+})
