@@ -77,6 +77,15 @@ export class Rebuilds {
     } else this.#copies.delete(target)
   }
 
+  /** Waits until all writes have been followed, including those that are committed meanwhile. */
+  async #catchUp(): Promise<void> {
+    let awaited: Promise<unknown>
+    do {
+      awaited = this.#noted
+      await awaited
+    } while (awaited !== this.#noted)
+  }
+
   #hasCurrentCopy(table: string): boolean {
     const madeAt = this.#copies.get(comparableName(table)) ?? -Infinity
     return this.#session.clock.now() < madeAt + copyMs
@@ -90,7 +99,7 @@ export class Rebuilds {
     const hasOrphans = error instanceof SqlError && error.code === 'SQLITE_CONSTRAINT_FOREIGNKEY'
     const table = hasOrphans ? droppedTable(sql) : null
     if (table === null) throw error
-    await this.#noted
+    await this.#catchUp()
     const isNext = renamedTo(nextSql)?.toLowerCase() === table.toLowerCase()
     // Without a script, only Drizzle's name for the copy is distinct enough to rely on.
     if (!isNext && !this.#hasCurrentCopy(table)) throw error

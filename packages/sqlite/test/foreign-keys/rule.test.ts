@@ -281,7 +281,8 @@ test('a rebuild can name the schema in its DROP and its RENAME', async () => {
   expect(await owners()).toEqual(['BOB'])
 })
 
-test.each(['during', 'after'])('a DROP %s a long batch sees the next write', async (when) => {
+/** Returns `Rebuilds` while it follows a long batch, and a check that it refuses the DROP. */
+async function followLongBatch() {
   const { copy, orm } = open('streams', `${family}; ${users.replace('users', '__new_users')}`)
   await copy.db.run(copyUsers)
   const orphans = await copy.db.run('INSERT INTO notes VALUES (7)').catch((error) => error)
@@ -289,8 +290,21 @@ test.each(['during', 'after'])('a DROP %s a long batch sees the next write', asy
   const rebuilds = new Rebuilds(orm)
   await rebuilds.noteWrites([{ sql: refill }])
   const batch = rebuilds.noteWrites(Array(100).fill({ sql: refill }))
+  const expectRefusedDrop = () =>
+    expect(rebuilds.dropAndRename(orphans, 'DROP TABLE users')).rejects.toBe(orphans)
+  return { rebuilds, batch, expectRefusedDrop }
+}
+
+test.each(['during', 'after'])('a DROP %s a long batch sees the next write', async (when) => {
+  const { rebuilds, batch, expectRefusedDrop } = await followLongBatch()
   const noted = Promise.all([batch, rebuilds.noteWrites([{ sql: addZoe }])])
   if (when === 'after') await noted
-  await expect(rebuilds.dropAndRename(orphans, 'DROP TABLE users')).rejects.toBe(orphans)
+  await expectRefusedDrop()
   await noted
+})
+
+test('a DROP sees a write that is committed while it waits for a long batch', async () => {
+  const { rebuilds, batch, expectRefusedDrop } = await followLongBatch()
+  const refusal = expectRefusedDrop()
+  await Promise.all([batch, rebuilds.noteWrites([{ sql: addZoe }]), refusal])
 })
