@@ -182,6 +182,16 @@ export const simulatedConditions = {
         reason: "the same, in the words of etcd's API",
       },
       {
+        lacks: 'log',
+        outcome: /^TIMEOUT: a large write was not sent completely$/,
+        reason: 'the same, for a piece of a large write',
+      },
+      {
+        lacks: 'log',
+        outcome: /^REFUSED: c cannot take a snapshot: the disk of c has no space/,
+        reason: 'a backup needs a new snapshot of the member with the full disk',
+      },
+      {
         lacks: 'copy',
         outcome: /^TIMEOUT: .*(has waited for|it waited for other writes)/,
         reason: 'a SQL write waits behind one that has no space',
