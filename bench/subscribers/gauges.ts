@@ -20,7 +20,9 @@ export const gauges = {
   /** Returns the bytes that are in use after a garbage collection, in the heap and outside. */
   async heldBytes(): Promise<number> {
     collectGarbage()
-    // Buffers are released after the collection that finds them.
+    // Buffers are released after the collection that finds them. Finalizers run when the event
+    // loop next polls, which can be after the first immediate.
+    await nextTurn()
     await nextTurn()
     collectGarbage()
     const { heapUsed, external } = process.memoryUsage()
