@@ -342,4 +342,12 @@ export const mutantsOfSnapshots = [
     bug: 'a snapshot is stored before its entries',
     overrides: { replica: true },
   },
+  {
+    name: 'snapshot-within-a-batch',
+    file: 'packages/kontiki/src/replica/replica.ts',
+    replace: 'this.#isChanging || this.#isBehindCore ||',
+    by: 'this.#isChanging ||',
+    bug: "a snapshot has the index of a batch's last entry before that entry is applied",
+    tests: ['packages/kontiki/test/replica/snapshots.test.ts'],
+  },
 ]

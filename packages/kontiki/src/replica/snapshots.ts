@@ -31,7 +31,7 @@ interface SnapshotSource {
   restore(chunks: Iterable<Uint8Array>, snapshot: Snapshot): Steps<void> | void
   /** Estimates the size of the next snapshot; 0 if that is unknown. */
   nextBytes?(): number
-  /** Whether a snapshot must wait: an entry is partly applied, or a replay is not checked yet. */
+  /** Whether a snapshot must wait: a batch is partly applied, or a replay is not checked yet. */
   isApplying?(): boolean
 }
 

@@ -5,7 +5,7 @@
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { defaultSnapshotOptions, snapshotOptions } from '../../src/replica/index.ts'
 import { SnapshotFailures } from '../../src/replica/snapshot-failures.ts'
-import { logBytesAfter } from '../../src/replica/snapshot-taker.ts'
+import { logBytesAfter, SnapshotTaker } from '../../src/replica/snapshot-taker.ts'
 import { requestOf } from '../../src/wire/index.ts'
 import { ReplicaWorld, resultOf, type TestServer, type WorldSetup } from './replicas.ts'
 
@@ -22,6 +22,21 @@ function write(world: ReplicaWorld, leader: TestServer, count: number, name = 'n
     world.runUntil(() => asked.response !== null, 'a command is answered')
     expect(resultOf(asked)).toMatch(/^ok/)
   }
+}
+
+/** Writes three commands that are applied in one batch. */
+function writeBatch(world: ReplicaWorld, leader: TestServer): void {
+  const answers = ['one', 'two', 'three'].map((note) => world.request(leader, note))
+  world.runUntil(() => answers.every(({ response }) => response !== null), 'all are answered')
+}
+
+/** Runs an action within the server's next event, which reports an applied entry. */
+function afterNextEntry({ events }: TestServer, action: () => void): void {
+  vi.spyOn(events, 'push').mockImplementationOnce((event) => {
+    expect(event).toMatch(/^applied/)
+    action()
+    return events.length
+  })
 }
 
 function covered({ storage }: TestServer): number {
@@ -101,6 +116,33 @@ describe('a snapshot is taken', () => {
       expect(covered(server)).toBeGreaterThan(0)
       expect(server.replica.state.log.baseIndex).toBe(covered(server) - 2)
     }
+  })
+
+  test('after the batch, if a callback of that batch asks for it', () => {
+    const world = new ReplicaWorld({ ids: ['a'], snapshots: {} })
+    const server = world.elect()
+    afterNextEntry(server, () => server.replica.takeSnapshot())
+    writeBatch(world, server)
+    expect(covered(server)).toBe(server.replica.lastApplied)
+    expect(world.restart(server).machine.notes).toEqual(server.machine.notes)
+  })
+
+  test('before a shutdown that begins within a batch, and the shutdown waits for it', () => {
+    const methods = () => ({ hasStableSnapshots: () => true })
+    const world = new ReplicaWorld({ ids: ['a'], snapshots: {}, methods })
+    const server = world.elect()
+    vi.spyOn(SnapshotTaker.prototype, 'wouldSpeedUpRestart', 'get').mockReturnValue(true)
+    onTestFinished(() => void vi.restoreAllMocks())
+    const waits: boolean[] = []
+    let isTaking = () => false
+    afterNextEntry(server, () => {
+      isTaking = server.replica.snapshotForRestart()
+      waits.push(isTaking())
+    })
+    writeBatch(world, server)
+    expect([...waits, isTaking()]).toEqual([true, false])
+    expect(covered(server)).toBe(server.replica.lastApplied)
+    expect(world.restart(server).machine.notes).toEqual(server.machine.notes)
   })
 
   test('later, if the state machine throws at the first attempt, and the server continues', () => {

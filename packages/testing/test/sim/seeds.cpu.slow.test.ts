@@ -32,6 +32,10 @@ describe('seeds pass', () => {
     passes(9100160, { ...overrides, safetyMs: 30_000, members: true })
   })
 
+  test('one in which a closing leader begins its snapshot within a batch', () => {
+    passes(262408005, { ...overrides, safetyMs: 30_000, members: true })
+  })
+
   test('two with instances that find each other, and are all replaced', () => {
     for (let seed = 1; seed <= 2; seed++) {
       const { marks } = passes(seed, { ...overrides, discovery: true })
