@@ -40,13 +40,19 @@ export class ThreadService extends RealService {
   /** Fills a disk, and then the space that the log or the database has reserved on it. */
   async fillDisk(id: string, isLogFull: boolean): Promise<void> {
     const writer = this.member('b')
+    const member = this.member(id)
     let fullChecks = 0
+    let appliedBefore = 0
     await this.eventually(async () => {
       this.#disks.get(id)?.fill(id)
       if (isLogFull) await writer.delete('x'.repeat(500_000))
       else await writer.machines.db.run('INSERT INTO notes VALUES (zeroblob(1000000))')
-      fullChecks = this.member(id).health().ok ? 0 : fullChecks + 1
-      // A full log first gets the space of the reserve, and that which a snapshot frees.
+      // A full log first gets the space of the reserve, and that which a snapshot frees. Meanwhile
+      // the member is unhealthy, but still serves calls.
+      const { lastApplied } = member.server.status()
+      const isLogGrowing = isLogFull && lastApplied > appliedBefore
+      appliedBefore = lastApplied
+      fullChecks = member.health().ok || isLogGrowing ? 0 : fullChecks + 1
       if (fullChecks < (isLogFull ? 30 : 1)) throw new Error(`${id} still has space`)
     })
   }
