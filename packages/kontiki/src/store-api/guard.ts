@@ -129,14 +129,17 @@ export class StoreGuard implements ServerGuard {
    * starts from its snapshot, or empty if it joins, and access control may be off in that state.
    */
   get hasOldUsers(): boolean {
-    const state = this.#server.member.replica?.state
+    const { replica } = this.#server.member
+    const state = replica?.state
     // A member that rebuilds its data begins again with an empty store, and a new replica.
     if (state !== this.#searchedRaftState) this.#nextSearchIndex = 0
     this.#searchedRaftState = state
     if (this.#nextSearchIndex === null) return false
     if (state === undefined) return !this.#server.member.isBootstrapping
-    const { log, lastApplied, currentTerm, wasMember } = state
+    const { log, snapshot, lastApplied, currentTerm, wasMember } = state
     if (!wasMember) return true
+    // The core counts a snapshot as applied at once, but its users arrive when the restore ends.
+    if ((replica?.lastApplied ?? 0) < (snapshot?.lastIndex ?? 0)) return true
     let index = Math.max(this.#nextSearchIndex, lastApplied + 1)
     // Find the next access change. An entry that is not in memory counts as one, to be safe.
     while (index >= log.tailIndex && log.has(index) && !changesAccess(log.entryAt(index))) index++

@@ -29,6 +29,24 @@ const requests = new Map<string, ClientRequestMessage>([
 ])
 const ofUsers = ['register', 'command', 'query', 'watch', 'keepAlive', 'closeSession', 'status']
 
+function handleClient(request: ClientRequestMessage, reply: Reply): void {
+  reply(responseTo(request, { json: '{}' }))
+}
+
+/** Guards a server. The returned function lists the requests that the guard passes on. */
+function guard(replica: object, leadsWithOldState: boolean): () => string[] {
+  const server = { member: { replica, handleClient }, leadsWithOldState }
+  const storeGuard = new StoreGuard(server as never, new StoreMachine().access, {})
+  const guarded = storeGuard.protect({ remote: 'client:1' } as never)
+  return () => {
+    const names: string[] = []
+    for (const [name, request] of requests) {
+      guarded.handleClient(request, ({ status }) => void (status === 'ok' && names.push(name)))
+    }
+    return names
+  }
+}
+
 test.each([
   ['has restarted', ['command', 'keepAlive', 'status']],
   ['has inherited the change', ofUsers],
@@ -43,20 +61,8 @@ test.each([
       return leader.state.lastApplied
     },
   }
-  const handleClient = (request: ClientRequestMessage, reply: Reply): void => {
-    reply(responseTo(request, { json: '{}' }))
-  }
   const isOffered = situation.includes('offered')
-  const server = { member: { replica, handleClient }, leadsWithOldState: !isOffered }
-  const guard = new StoreGuard(server as never, new StoreMachine().access, {})
-  const guarded = guard.protect({ remote: 'client:1' } as never)
-  const passed = (): string[] => {
-    const names: string[] = []
-    for (const [name, request] of requests) {
-      guarded.handleClient(request, ({ status }) => void (status === 'ok' && names.push(name)))
-    }
-    return names
-  }
+  const passed = guard(replica, !isOffered)
   // A server has current users once it has been seen to catch up.
   if (situation !== 'has restarted') expect(passed()).toEqual([...requests.keys()])
 
@@ -66,5 +72,15 @@ test.each([
   cluster.run(5)
   expect(passed()).toEqual(harmless)
   cluster.run(200)
+  expect(passed()).toEqual([...requests.keys()])
+})
+
+test('a restarted follower passes on only harmless requests while it restores a snapshot', () => {
+  const { state } = ledCluster().followers[0] ?? expect.fail('there is no follower')
+  const snapshot = { lastIndex: state.lastApplied }
+  const replica = { state: { ...state, snapshot }, lastApplied: 0 }
+  const passed = guard(replica, false)
+  expect(passed()).toEqual(['command', 'keepAlive', 'status'])
+  replica.lastApplied = snapshot.lastIndex
   expect(passed()).toEqual([...requests.keys()])
 })
