@@ -128,7 +128,7 @@ describe('a snapshot is taken', () => {
   })
 
   test('before a shutdown that begins within a batch, and the shutdown waits for it', () => {
-    const methods = () => ({ hasStableSnapshots: () => true })
+    const methods = () => ({ hasStableSnapshots: () => true }) as object
     const world = new ReplicaWorld({ ids: ['a'], snapshots: {}, methods })
     const server = world.elect()
     vi.spyOn(SnapshotTaker.prototype, 'wouldSpeedUpRestart', 'get').mockReturnValue(true)
