@@ -5,6 +5,7 @@ import { WriteTrial } from '../../src/client/write-trial.ts'
 import { Writer } from '../../src/client/writer.ts'
 import { encode } from '../../src/engine/values.ts'
 import type { Database, InteractiveTransaction } from '../../src/index.ts'
+import { parkMsMax, passFreshMs } from '../../src/write-lock/protocol/timing.ts'
 import { untilTestEnds } from '../transactions/simulated.ts'
 import { delayFiles } from './conditions.ts'
 import { checkOut, insert, type Members, openMembers, pages } from './members.ts'
@@ -26,17 +27,24 @@ async function insertInOrder(members: Members, db: Database, isOver: () => boole
   expect(ids).toEqual(ids.toSorted((a, b) => a - b))
 }
 
-/** Sends a second migration through the writer of an open database. */
-async function migrateSlowly(db: Database, script: string, trial: () => Promise<void>) {
+/** Returns a function that sends a second migration through the writer of an open database. */
+async function migratorOf(db: Database) {
   const { mock } = untilTestEnds(vi.spyOn(Writer.prototype, 'write'))
   const first = db.run('DELETE FROM orders')
   const writer = mock.contexts[0] as Writer
   await first
+  return (script: string) => {
+    const command = ['migrate', 2, script] as const
+    return writer.write(command, encode(command), { timeoutMs: Infinity })
+  }
+}
+
+async function migrateSlowly(db: Database, script: string, trial: () => Promise<void>) {
+  const migrate = await migratorOf(db)
   untilTestEnds(vi.spyOn(WriteTrial.prototype, 'run')).mockImplementation(() =>
     trial().then(() => null),
   )
-  const command = ['migrate', 2, script] as const
-  await writer.write(command, encode(command), { timeoutMs: Infinity })
+  await migrate(script)
 }
 
 test('a write that meets a short transaction ends together with its commit', async () => {
@@ -121,6 +129,17 @@ test.each(['a transaction', 'a migration'])(
     expect(await other.get('SELECT count(*) AS n FROM visits')).toEqual({ n: applied })
   },
 )
+
+test('a quick migration that has waited for the lock does not pause like a slow one', async () => {
+  const { follower, sleep, timeOf } = await openMembers()
+  const migrate = await migratorOf(follower)
+  const tx = await follower.begin({ exclusive: 'the import' })
+  await tx.run(insert, ['first'])
+  const migrated = migrate("INSERT INTO orders (stock) SELECT '' FROM visits AS a, visits AS b")
+  await sleep(1000)
+  await tx.commit()
+  expect(await timeOf(migrated)).toBeLessThan(passFreshMs + parkMsMax)
+})
 
 test('a write with a short timeout is not held up by a parked write of its program', async () => {
   const { follower, other, sleep } = await openMembers()
