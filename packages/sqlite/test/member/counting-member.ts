@@ -3,14 +3,19 @@
  * prints what it has counted since the last time for the line `counts`.
  */
 import { createInterface } from 'node:readline'
-import { decodeCommand } from '../../src/engine/commands.ts'
+import { decodeCommand, isHoldCommand } from '../../src/engine/commands.ts'
 import { openDatabase } from '../../src/index.ts'
+import { DatabaseFile } from '../../src/member/database-file.ts'
 import { HelperProcess } from '../../src/member/helper-process.ts'
 import { Trials } from '../../src/member/trials.ts'
 
 export interface Counts {
   inHelpers: number
   trials: number
+  /**
+   * Hold flags do not count. A client whose pass has expired in a pause sets the flag beside the
+   * leader, which adds one small entry to that transaction.
+   */
   entries: number
 }
 
@@ -28,6 +33,15 @@ const runTrial = Trials.prototype.run
 Trials.prototype.run = function (request) {
   counts.trials += 1
   return runTrial.call(this, request)
+}
+
+const holdIndexes = new Set<number>()
+const applyBatch = DatabaseFile.prototype.apply
+DatabaseFile.prototype.apply = function (batch) {
+  for (const { index, command } of batch.commands) {
+    if (isHoldCommand(command)) holdIndexes.add(index)
+  }
+  return applyBatch.call(this, batch)
 }
 
 const schema = `CREATE TABLE items (id INTEGER PRIMARY KEY, cart INTEGER, amount INTEGER);
@@ -59,9 +73,11 @@ for await (const line of createInterface(process.stdin)) {
   // This query waits until the member has applied all writes.
   await db.get('SELECT 1')
   const { lastApplied } = db.server.status()
-  process.stdout.write(`${JSON.stringify({ ...counts, entries: lastApplied - countedIndex })}\n`)
+  const entries = lastApplied - countedIndex - holdIndexes.size
+  process.stdout.write(`${JSON.stringify({ ...counts, entries })}\n`)
   if (line !== 'counts') continue
   countedIndex = lastApplied
+  holdIndexes.clear()
   Object.assign(counts, { inHelpers: 0, trials: 0 })
 }
 await db.close()
