@@ -139,7 +139,8 @@ export class StoreGuard implements ServerGuard {
     const { log, snapshot, lastApplied, currentTerm, wasMember } = state
     if (!wasMember) return true
     // The core counts a snapshot as applied at once, but its users arrive when the restore ends.
-    if ((replica?.lastApplied ?? 0) < (snapshot?.lastIndex ?? 0)) return true
+    // A member that still fetches its state refuses requests itself, and names the remedy.
+    if (replica?.fetch === null && replica.lastApplied < (snapshot?.lastIndex ?? 0)) return true
     let index = Math.max(this.#nextSearchIndex, lastApplied + 1)
     // Find the next access change. An entry that is not in memory counts as one, to be safe.
     while (index >= log.tailIndex && log.has(index) && !changesAccess(log.entryAt(index))) index++

@@ -78,9 +78,16 @@ test.each([
 test('a restarted follower passes on only harmless requests while it restores a snapshot', () => {
   const { state } = ledCluster().followers[0] ?? expect.fail('there is no follower')
   const snapshot = { lastIndex: state.lastApplied }
-  const replica = { state: { ...state, snapshot }, lastApplied: 0 }
+  const replica = { state: { ...state, snapshot }, lastApplied: 0, fetch: null }
   const passed = guard(replica, false)
   expect(passed()).toEqual(['command', 'keepAlive', 'status'])
   replica.lastApplied = snapshot.lastIndex
   expect(passed()).toEqual([...requests.keys()])
+})
+
+test('a member that fetches its state gets the requests, so that it can name the remedy', () => {
+  const { state } = ledCluster().followers[0] ?? expect.fail('there is no follower')
+  const snapshot = { lastIndex: state.lastApplied }
+  const replica = { state: { ...state, snapshot }, lastApplied: 0, fetch: {} }
+  expect(guard(replica, false)()).toEqual([...requests.keys()])
 })
