@@ -125,6 +125,14 @@ export class StoreGuard implements ServerGuard {
   }
 
   /**
+   * Whether this server fetches its state in a repair. Its store is empty then, so access control
+   * seems to be off. It refuses clients itself, but still has its log and its member credential.
+   */
+  get isFetchingState(): boolean {
+    return Boolean(this.#server.member.replica?.fetch)
+  }
+
+  /**
    * Whether this server has yet to apply changes to users that were made before it started. It
    * starts from its snapshot, or empty if it joins, and access control may be off in that state.
    */
@@ -292,6 +300,8 @@ class GuardedConnection implements ClientReplica {
     const isEarly = 'command' in request && this.#isUnverified && this.#server.leadsWithOldState
     if (isEarly && this.#guard.hasOldUsers) return notCaughtUpFailure
     if (principal.kind === 'member') return null
+    // An observer is shown the keys and values in the log.
+    if (question?.kind === 'observe' && this.#guard.isFetchingState) return notCaughtUpFailure
     if ('command' in request && hasPrincipal(request.command)) return notAMemberFailure
     if ('query' in request && hasPrincipal(request.query)) return notAMemberFailure
     if (!access.isEnabled || (question !== null && this.#guard.isPublic(question))) return null

@@ -85,9 +85,9 @@ test('a restarted follower passes on only harmless requests while it restores a 
   expect(passed()).toEqual([...requests.keys()])
 })
 
-test('a member that fetches its state gets the requests, so that it can name the remedy', () => {
+test('a member that fetches its state hides its log, and refuses other requests itself', () => {
   const { state } = ledCluster().followers[0] ?? expect.fail('there is no follower')
   const snapshot = { lastIndex: state.lastApplied }
   const replica = { state: { ...state, snapshot }, lastApplied: 0, fetch: {} }
-  expect(guard(replica, false)()).toEqual([...requests.keys()])
+  expect(guard(replica, false)()).toEqual([...requests.keys()].filter((one) => one !== 'observe'))
 })

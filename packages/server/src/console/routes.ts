@@ -51,6 +51,10 @@ const calls: Calls = {
   transfer: (session, given) => session.transfer(textField(given, 'to')),
 }
 
+const fetchingText =
+  'this member cannot check permissions until it has fetched its state; ' +
+  'use the console of another member'
+
 /** Answers a POST to `console/NAME`. A failure is answered with its reason, as text. */
 export async function answerConsole(
   session: ConsoleSession,
@@ -63,7 +67,9 @@ export async function answerConsole(
   }
   try {
     const given = await readJsonBody(request)
-    if (session.isLimited && name !== 'health' && name !== 'transfer') {
+    if (session.member.guard.isFetchingState && name !== 'health') {
+      send(503, 'text/plain', fetchingText)
+    } else if (session.isLimited && name !== 'health' && name !== 'transfer') {
       send(403, 'text/plain', 'this needs the address in the file page-url of the data directory')
     } else if (name === 'backup') await sendBackup(session, response)
     else if (Object.hasOwn(calls, name)) {

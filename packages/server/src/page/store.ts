@@ -108,9 +108,11 @@ async function userOf(
 }
 
 /** Whether a user may open a path. The console needs any role, and the animation needs root. */
-function isAdmitted({ guard: { access } }: RunningStore, user: Principal, path: string): boolean {
+function isAdmitted({ guard }: RunningStore, user: Principal, path: string): boolean {
+  const { access } = guard
+  const needsRoot = path === '/events' || path === '/act'
+  if (needsRoot && guard.isFetchingState) return false
   if (access.refusalOf(user, 'root') === null) return true
   const roles = user.kind === 'user' ? (access.users.get(user.name)?.roles ?? []) : []
-  const needsRoot = path === '/events' || path === '/act'
   return !needsRoot && roles.length > 0 && access.refusalOf(user, 'user') === null
 }
