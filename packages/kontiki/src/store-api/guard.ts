@@ -125,9 +125,14 @@ export class StoreGuard implements ServerGuard {
   }
 
   /**
-   * Whether this server fetches its state in a repair. Its store is empty then, so access control
-   * seems to be off. It refuses clients itself, but still has its log and its member credential.
+   * Whether a repair has emptied a store that had access control. Everybody seems to be root then,
+   * but the member credential still works, so it must not be used for them.
    */
+  get hasLostUsers(): boolean {
+    return this.access.secret === '' && this.tokens.memberProof !== ''
+  }
+
+  /** Whether this server fetches its state in a repair. It has its log then, but no users. */
   get isFetchingState(): boolean {
     return Boolean(this.#server.member.replica?.fetch)
   }

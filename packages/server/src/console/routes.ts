@@ -51,8 +51,8 @@ const calls: Calls = {
   transfer: (session, given) => session.transfer(textField(given, 'to')),
 }
 
-const fetchingText =
-  'this member cannot check permissions until it has fetched its state; ' +
+const lostUsersText =
+  'this member cannot check permissions until its repair has ended; ' +
   'use the console of another member'
 
 /** Answers a POST to `console/NAME`. A failure is answered with its reason, as text. */
@@ -67,8 +67,8 @@ export async function answerConsole(
   }
   try {
     const given = await readJsonBody(request)
-    if (session.member.guard.isFetchingState && name !== 'health') {
-      send(503, 'text/plain', fetchingText)
+    if (session.member.guard.hasLostUsers && name !== 'health') {
+      send(503, 'text/plain', lostUsersText)
     } else if (session.isLimited && name !== 'health' && name !== 'transfer') {
       send(403, 'text/plain', 'this needs the address in the file page-url of the data directory')
     } else if (name === 'backup') await sendBackup(session, response)

@@ -61,6 +61,7 @@ export async function openStorePage(
     reorderWindowMs,
     admit: async (request, path) => {
       // A joining server has no member credentials, so it shows only public data and need not wait.
+      // A member in a repair can have the same status; `hasLostUsers` limits what it shows.
       const mustWait = guard.mustWait(request.method === 'GET' ? 'user' : 'root')
       if (mustWait && server.status().part !== 'joining') return () => false
       const user = await userOf(member, request)
@@ -111,7 +112,7 @@ async function userOf(
 function isAdmitted({ guard }: RunningStore, user: Principal, path: string): boolean {
   const { access } = guard
   const needsRoot = path === '/events' || path === '/act'
-  if (needsRoot && guard.isFetchingState) return false
+  if (needsRoot && guard.hasLostUsers) return false
   if (access.refusalOf(user, 'root') === null) return true
   const roles = user.kind === 'user' ? (access.users.get(user.name)?.roles ?? []) : []
   return !needsRoot && roles.length > 0 && access.refusalOf(user, 'user') === null

@@ -1,11 +1,17 @@
-/** A member that fetches its state has no users, and must still keep the cluster's data private. */
-import { readdirSync, writeFileSync } from 'node:fs'
+/** A member in a repair has no users, and must still keep the cluster's data private. */
+import { readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { defineDatabase } from '@kontiki/sqlite'
 import { openAdmin } from 'kontiki'
 import { ObservingClient } from 'kontiki/internal/library'
 import type { AccessChange } from 'kontiki/internal/store'
-import { bytesOf, newSecret, openStoreMember, putOf } from 'kontiki/internal/store-api'
+import {
+  bytesOf,
+  newSecret,
+  openStoreMember,
+  putOf,
+  type RunningStore,
+} from 'kontiki/internal/store-api'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
 import { Workplace } from '../../../../test/harness/running.ts'
@@ -14,8 +20,24 @@ import { openConsole } from './console-client.ts'
 
 beforeAll(async () => void (await provideDriver()), 900_000)
 
+const fetchingText = 'until it has the state'
+
+async function enableAccessControl(member: RunningStore): Promise<void> {
+  const changes: AccessChange[] = [
+    { action: 'addUser', user: 'root', passwordHash: await member.guard.passwords.hash('root') },
+    { action: 'grantRole', user: 'root', role: 'root' },
+    { action: 'enable', secret: newSecret() },
+  ]
+  for (const change of changes) {
+    await waitFor('the change', () => member.propose({ kind: 'access', change }))
+  }
+  await waitFor('access control is on', () => member.guard.access.isEnabled)
+  // The console and the connections to other members derive the credential at their first use.
+  expect(member.guard.tokens.memberProof).not.toBe('')
+}
+
 /** Returns a member with access control and a damaged database, whose only peer is down. */
-async function openFetchingMember() {
+async function openFetchingMember(damagedWhile: 'running' | 'stopped') {
   const place = new Workplace()
   onTestFinished(() => place.remove())
   const [a = '', b = ''] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`)
@@ -27,42 +49,51 @@ async function openFetchingMember() {
     return member
   }
   const [first, peer] = await Promise.all([open('a'), open('b')])
-  const changes: AccessChange[] = [
-    { action: 'addUser', user: 'root', passwordHash: await first.guard.passwords.hash('root') },
-    { action: 'grantRole', user: 'root', role: 'root' },
-    { action: 'enable', secret: newSecret() },
-  ]
-  for (const change of changes) {
-    await waitFor('the change', () => first.propose({ kind: 'access', change }))
-  }
-  await waitFor('access control is on', () => first.guard.access.isEnabled)
+  await enableAccessControl(first)
   await using admin = openAdmin({ servers: { a }, login: { user: 'root', password: 'root' } })
   await admin.takeSnapshot(a, { timeoutMs: 60_000 })
   await first.writes.put(putOf(bytesOf('key'), bytesOf('private'), 0n))
-  await Promise.all([first.close(), peer.close()])
+  await peer.close()
 
+  if (damagedWhile === 'stopped') await first.close()
   const folder = join(place.folder, 'a/machines/db')
-  const file = readdirSync(folder).find((name) => name.endsWith('.sqlite')) ?? ''
-  writeFileSync(join(folder, file), 'no database', { flag: 'r+' })
-  const member = await open('a')
-  await waitFor('the member fetches its state', () => {
-    return member.server.status().cluster?.waiting?.includes('until it has the state')
-  })
+  const file = join(folder, readdirSync(folder).find((name) => name.endsWith('.sqlite')) ?? '')
+  if (damagedWhile === 'stopped') writeFileSync(file, 'no database', { flag: 'r+' })
+  else rmSync(file)
+  const member = damagedWhile === 'stopped' ? await open('a') : first
+  const isFetching = () => member.server.status().cluster?.waiting?.includes(fetchingText)
+  await waitFor('the member fetches its state', isFetching, 60_000)
   return member
 }
 
-test('a member that fetches its state shows its health, but no data', async () => {
-  const member = await openFetchingMember()
-  const client = new ObservingClient([member.server.address])
-  onTestFinished(() => client.close())
-  await expect.soft(client.observe(member.server.address, 0)).rejects.toThrow('not applied its log')
+test.for(['running', 'stopped'] as const)(
+  'a member that was damaged while %s does not show its log',
+  { timeout: 120_000 },
+  async (damagedWhile) => {
+    const { address } = (await openFetchingMember(damagedWhile)).server
+    const client = new ObservingClient([address])
+    onTestFinished(() => client.close())
+    await expect(client.observe(address, 0)).rejects.toThrow('not applied its log')
+  },
+)
 
+test('the console of a member that has lost its users shows only the health', async () => {
+  const member = await openFetchingMember('running')
   const { url, post, call } = await openConsole(member)
   for (const name of ['backup', 'transfer', 'locks', 'leases']) {
     const response = await post(name, { to: 'b', skip: 0 })
-    expect.soft(await response.text(), name).toContain('use the console of another member')
+    expect(await response.text(), name).toContain('use the console of another member')
   }
-  expect.soft((await fetch(url.replace('#cluster', 'events?token'))).status).toBe(401)
+  expect((await fetch(url.replace('#cluster', 'events?token'))).status).toBe(401)
   expect((await fetch(url)).status).toBe(200)
-  expect(JSON.stringify(await call('health', { after: 0 }))).toContain('until it has the state')
+  expect(JSON.stringify(await call('health', { after: 0 }))).toContain(fetchingText)
 }, 120_000)
+
+test('a console is not limited after access control was disabled', async () => {
+  const member = await openStoreMember({ id: 'a', servers: 'a=127.0.0.1:0', storage: 'memory' })
+  onTestFinished(() => member.close())
+  await enableAccessControl(member)
+  await member.propose({ kind: 'access', change: { action: 'disable' } })
+  const { post } = await openConsole(member)
+  expect((await post('leases', { skip: 0 })).status).toBe(200)
+})
