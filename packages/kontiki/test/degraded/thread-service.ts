@@ -10,6 +10,7 @@ import { machinesOf } from './service.ts'
 export class ThreadService extends RealService {
   readonly #context: TestContext
   readonly #disks = new Map<string, SmallDisk>()
+  #refill: NodeJS.Timeout | undefined
   #thaw = (): void => {}
 
   constructor(ports: readonly number[], context: TestContext) {
@@ -55,6 +56,10 @@ export class ThreadService extends RealService {
       fullChecks = member.health().ok || isLogGrowing ? 0 : fullChecks + 1
       if (fullChecks < (isLogFull ? 30 : 1)) throw new Error(`${id} still has space`)
     })
+    if (!isLogFull) return
+    // With space that it frees later, the member could install the leader's snapshot, and serve.
+    this.#refill = setInterval(() => this.#disks.get(id)?.fill(id), 10)
+    onTestFinished(() => clearInterval(this.#refill))
   }
 
   /** Fills a disk that every commit needs, and each space that its member frees. */
@@ -67,6 +72,7 @@ export class ThreadService extends RealService {
   }
 
   emptyDisk(id: string): void {
+    clearInterval(this.#refill)
     this.#disks.get(id)?.empty(id)
   }
 
