@@ -48,16 +48,15 @@ export class ThreadService extends RealService {
       this.#disks.get(id)?.fill(id)
       if (isLogFull) await writer.delete('x'.repeat(500_000))
       else await writer.machines.db.run('INSERT INTO notes VALUES (zeroblob(1000000))')
-      // A full log first gets the space of the reserve, and that which a snapshot frees. Meanwhile
-      // the member is unhealthy, but still serves calls.
+      // A member first gets the space of the reserve, and that which a snapshot frees. Meanwhile it
+      // is unhealthy, but still serves calls.
       const { lastApplied } = member.server.status()
-      const isLogGrowing = isLogFull && lastApplied > appliedBefore
+      const isApplying = lastApplied > appliedBefore
       appliedBefore = lastApplied
-      fullChecks = member.health().ok || isLogGrowing ? 0 : fullChecks + 1
-      if (fullChecks < (isLogFull ? 30 : 1)) throw new Error(`${id} still has space`)
+      fullChecks = member.health().ok || isApplying ? 0 : fullChecks + 1
+      if (fullChecks < 30) throw new Error(`${id} still has space`)
     })
-    if (!isLogFull) return
-    // With space that it frees later, the member could install the leader's snapshot, and serve.
+    // With space that it frees later, the member could catch up, and serve all calls again.
     this.#refill = setInterval(() => this.#disks.get(id)?.fill(id), 10)
     onTestFinished(() => clearInterval(this.#refill))
   }
