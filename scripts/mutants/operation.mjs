@@ -9,7 +9,7 @@ const backup = 'packages/kontiki/src/library/backup.ts'
 const restore = 'packages/server/src/commands/backup.ts'
 const continuation = 'packages/kontiki/src/member/continuation.ts'
 
-const deploys = ['packages/testing/test/defined-machines.test.ts']
+const deploys = ['packages/testing/test/machines/defined-machines.test.ts']
 const testsOfFeatures = ['packages/kontiki/test/state-machine/features.test.ts']
 const testsOfMachine = ['packages/kontiki/test/store/store-machine.test.ts']
 const restores = ['packages/server/test/commands/backup.slow.test.ts']

@@ -281,7 +281,7 @@ export const mutantsOfReads = all.map((mutant) => ({
 
 const library = 'packages/kontiki/src'
 const narrowWindows = ['packages/testing/test/sim/narrow-windows.slow.test.ts']
-const roundTrips = ['packages/testing/test/round-trips.test.ts']
+const roundTrips = ['packages/testing/test/store/round-trips.test.ts']
 
 // The paths that save a round trip, by acting before the leader has answered.
 /** @type {import('./list.mjs').Mutant[]} */

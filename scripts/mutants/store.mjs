@@ -11,7 +11,7 @@ const leases = 'packages/server/src/etcd/services/leases.ts'
 
 const tests = 'packages/kontiki/test/store/'
 const steps = [`${tests}steps.test.ts`]
-const model = ['packages/testing/test/store-model.test.ts']
+const model = ['packages/testing/test/linearizability/store-model.test.ts']
 const watchesOfEtcd = ['packages/server/test/etcd/watches.test.ts']
 const leasesOfEtcd = ['packages/server/test/etcd/leases.test.ts']
 
@@ -467,7 +467,7 @@ export const mutantsOfPrograms = [
     replace: 'if (failed !== undefined || isEarly) activation',
     by: 'if (isEarly) activation',
     bug: 'a leader with a corrected migration stops the members that have the wrong one',
-    tests: ['packages/testing/test/bad-deploys.slow.test.ts'],
+    tests: ['packages/testing/test/machines/bad-deploys.slow.test.ts'],
   },
   {
     name: 'shared-object-copied',
@@ -500,7 +500,7 @@ export const mutantsOfPrograms = [
       { file: storeApi('tasks/every'), replace: "error.outcome !== 'notApplied'", by: 'false' },
     ],
     bug: 'an interval is recorded, the answer is lost, and there is neither a run nor an error',
-    tests: ['packages/testing/test/task-attempts.test.ts'],
+    tests: ['packages/testing/test/tasks/attempts.test.ts'],
   },
   {
     name: 'interval-runs-twice',
@@ -508,7 +508,7 @@ export const mutantsOfPrograms = [
     replace: 'const now = this.#connection.runtime.wallClock()',
     by: 'const now = this.#lastTriedSlotMs',
     bug: 'after a long wait, a later record is taken for a wrong clock: an interval runs twice',
-    tests: ['packages/testing/test/task-attempts.test.ts'],
+    tests: ['packages/testing/test/tasks/attempts.test.ts'],
   },
   {
     name: 'close-keeps-leases',
@@ -564,7 +564,7 @@ export const mutantsOfPrograms = [
     replace: "reads === null || reads === 'unlimited'",
     by: 'reads === null',
     bug: 'a transaction behind a large result is sent again, and later calls overtake it',
-    tests: ['packages/testing/test/shared-transactions.slow.test.ts'],
+    tests: ['packages/testing/test/store/shared-transactions.slow.test.ts'],
   },
   {
     name: 'queue-ends-a-lost-claim',
@@ -572,7 +572,7 @@ export const mutantsOfPrograms = [
     replace: 'when([hasValue(running, claim)], [remove',
     by: 'when([], [remove',
     bug: 'the changes of a cancelled job commit',
-    tests: ['packages/testing/test/queue-calls.test.ts'],
+    tests: ['packages/testing/test/queues/calls.test.ts'],
   },
   {
     name: 'queue-ignores-the-lease',
@@ -580,7 +580,7 @@ export const mutantsOfPrograms = [
     replace: '[present(this.#workerKey)]',
     by: '[]',
     bug: 'a worker that was paused beyond its ttl commits its job',
-    tests: ['packages/testing/test/queue-workers.slow.test.ts'],
+    tests: ['packages/testing/test/queues/workers.slow.test.ts'],
   },
   {
     name: 'queue-claims-without-a-condition',
@@ -588,7 +588,7 @@ export const mutantsOfPrograms = [
     replace: 'writtenAt(waiting, candidate.revision)',
     by: 'absent(keys.paused)',
     bug: 'two workers start the same job',
-    tests: ['packages/testing/test/queue-faults.slow.test.ts'],
+    tests: ['packages/testing/test/queues/faults.slow.test.ts'],
   },
   {
     name: 'queue-forgets-a-repeated-claim',
@@ -596,7 +596,7 @@ export const mutantsOfPrograms = [
     replace: 'wasSent ||= isRepeated',
     by: '',
     bug: 'a job whose claim has lost its answer stays running for ever',
-    tests: ['packages/testing/test/queue-faults.slow.test.ts'],
+    tests: ['packages/testing/test/queues/faults.slow.test.ts'],
   },
   {
     name: 'queue-trusts-an-early-return',
@@ -604,7 +604,7 @@ export const mutantsOfPrograms = [
     replace: 'this.#handlerChecksAbort && this.#interruption',
     by: 'false',
     bug: 'a job whose handler returns early at a shutdown counts as done',
-    tests: ['packages/testing/test/queue-workers.slow.test.ts'],
+    tests: ['packages/testing/test/queues/workers.slow.test.ts'],
   },
   {
     name: 'queue-forgets-done-ids',
@@ -612,7 +612,7 @@ export const mutantsOfPrograms = [
     replace: "else conditions.push(absent(keys.of('done', id)))",
     by: '',
     bug: 'a repeated add runs a finished job again',
-    tests: ['packages/testing/test/queue-workers.slow.test.ts'],
+    tests: ['packages/testing/test/queues/workers.slow.test.ts'],
   },
   {
     name: 'queue-fills-the-store',
@@ -620,7 +620,7 @@ export const mutantsOfPrograms = [
     replace: 'const quotaShareMax = quotaShares.jobs',
     by: 'const quotaShareMax = 1',
     bug: 'jobs fill the store, and no worker can start',
-    tests: ['packages/testing/test/queue-space.slow.test.ts'],
+    tests: ['packages/testing/test/queues/space.slow.test.ts'],
   },
   {
     name: 'queue-starts-a-job-early',
@@ -644,7 +644,7 @@ export const mutantsOfPrograms = [
     replace: 'if (hasEnded(claim.value))',
     by: 'if (false)',
     bug: 'after a restore, a job stays running until its old worker stops',
-    tests: ['packages/testing/test/queue-workers.slow.test.ts'],
+    tests: ['packages/testing/test/queues/workers.slow.test.ts'],
   },
   {
     name: 'queue-reads-one-page',

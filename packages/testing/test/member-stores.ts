@@ -4,7 +4,7 @@ import { StoreConnection } from 'kontiki/internal/store-api'
 import { vi } from 'vitest'
 import type { Cluster } from '../src/cluster.ts'
 import type { StoreClusterSettings } from '../src/index.ts'
-import { open } from './queues.ts'
+import { open } from './queues/queues.ts'
 
 /** The delay of each message. */
 export const delayMs = 2

@@ -1,6 +1,6 @@
 /**
  * The store's state machine with random requests. Its results are compared with those of
- * a model in packages/testing/test/store-model.test.ts.
+ * a model in packages/testing/test/linearizability/store-model.test.ts.
  */
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'

@@ -1,6 +1,6 @@
 /**
  * Special cases of watches. Random watches are compared with a model in
- * packages/testing/test/store-model.test.ts.
+ * packages/testing/test/linearizability/store-model.test.ts.
  */
 import { describe, expect, test } from 'vitest'
 import { key, prefix, put, remove, run, text } from '../../../../test/harness/store-requests.ts'
