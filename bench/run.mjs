@@ -20,7 +20,6 @@ import { MissingPeer } from './peers/line-process.mjs'
 const benchmarks = {
   service: './dist/service.js',
   propose: './propose.mjs',
-  replica: './dist/replica.js',
   hashicorp: './peers/hashicorp.mjs',
   kv: './kv.mjs',
   etcd: './dist/etcd.js',
@@ -33,22 +32,13 @@ const benchmarks = {
   counts: './counts.mjs',
   size: './dist/size.js',
   stalls: './dist/index.js',
-  statements: './dist/statements.js',
   thread: './dist/busy-program.js',
   'thread-cost': './dist/thread-cost.js',
-  follower: './dist/follower.js',
-  console: './dist/console.js',
   sqlite: './dist/sqlite.js',
   dqlite: './dist/dqlite.js',
   transactions: './dist/transactions.js',
-  'lock-limit': './dist/lock-limit.js',
-  libsql: './dist/libsql.js',
-  'large-requests': './dist/large-requests.js',
   grpc: './grpc.mjs',
   failover: './failover.mjs',
-  pauses: './dist/pauses.js',
-  recovery: './recovery.mjs',
-  memory: './memory.mjs',
 }
 
 /** The systems of a benchmark that exports no `systemNames`. */
@@ -58,14 +48,12 @@ const usage = `usage: npm run bench -- [${Object.keys(benchmarks).join('|')}]...
   --in-flight LIST     concurrent operations in closed loops (1,32,256,1000)
   --payload BYTES      size of a command (256)
   --rounds N           runs of each benchmark, in turn, whose medians are printed
-                       (3; large-requests, statements, subscribers: 1); failover, lock-limit,
-                       pauses, size and stalls run once
+                       (3; subscribers: 1); failover, size and stalls run once
   --seconds S          duration of each measurement (3, after a second of warm-up;
                        etcd, queue, transactions: 2; redis: 1.5; broadcast: 2.5;
                        service: 5; dqlite: 1)
   --kinds LIST         requests of stalls, workloads of etcd, redis, queue, sqlite and dqlite,
-                       steps of size, parts of subscribers, callers of pauses,
-                       inputs of large-requests, or events of service --minutes
+                       steps of size, parts of subscribers, or events of service --minutes
   --rate N             service: offer N requests a second, and do not search for the highest rate;
                        subscribers: publish N messages a second (500)
   --subscriptions LIST subscribers: the numbers of subscriptions (10000,100000)

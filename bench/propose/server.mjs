@@ -1,6 +1,4 @@
 /** One server of the cluster under test. The leader also creates the load. */
-import { setFlagsFromString } from 'node:v8'
-import { runInNewContext } from 'node:vm'
 import { openServer } from 'kontiki'
 import { answerParent, fromParent } from '../load/group.mjs'
 import { closedLoop } from '../load/loops.mjs'
@@ -44,14 +42,4 @@ answerParent({
     const { user, system } = process.cpuUsage()
     return { cpu: user + system, applied }
   },
-  /**
-   * Returns the memory after garbage collection. The second collection finds what the first has
-   * released.
-   */
-  collected: () => {
-    setFlagsFromString('--expose-gc')
-    runInNewContext('gc(); gc()')
-    return process.memoryUsage()
-  },
-  memory: () => process.memoryUsage(),
 })

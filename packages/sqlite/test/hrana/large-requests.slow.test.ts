@@ -1,4 +1,4 @@
-/** Large requests do their work in steps. These tests count that work; a benchmark times it. */
+/** Large requests do their work in steps. These tests count that work. */
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
 import { clockOf } from '../../src/client/statements.ts'
