@@ -63,7 +63,7 @@ jobs:
       matrix:
         part: ${{ fromJSON(needs.parts.outputs.names) }}
         # The stages of `.ci/run platforms`.
-        include: [{ part: pods }, { part: runtimes }, { part: wine }]
+        include: [{ part: pods }, { part: kubernetes }, { part: runtimes }, { part: wine }]
     steps:
       - uses: actions/checkout@v6
       - uses: mamba-org/setup-micromamba@v2
