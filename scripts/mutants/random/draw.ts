@@ -16,7 +16,7 @@ export interface Mutant {
 }
 
 const targets = [
-  /^packages\/kontiki\/src\/(raft|replica|storage|member|host)\//,
+  /^packages\/kontiki\/src\/(raft|replica|storage|member|host|store)\//,
   /^packages\/kontiki\/src\/disk\/(directory-lock|lock-|takeover)/,
   /^packages\/kontiki\/src\/(state-machine|client)\/session/,
   /\/src\/store-api\/\w+\/(lock|holder|own-deletions|lease|spare-leases|update|key-end)/,
@@ -29,6 +29,8 @@ const targets = [
   /^packages\/sqlite\/src\/.*\/(unawaited|statement-use|unhandled-errors|nesting)/,
   /^packages\/sqlite\/src\/adapters\/\w+\/transactions/,
   /\/src\/store-api\/\w+\/change-iterator/,
+  /^packages\/sqlite\/src\/(engine|member)\//,
+  /^packages\/server\/src\/etcd\/services\//,
 ]
 
 /** Messages, reports, and the core's assertions. The errors of the storage also decide retries. */

@@ -107,7 +107,7 @@ async function create(folder: string): Promise<void> {
   const tree = join(folder, 'tree')
   rmSync(tree, { recursive: true, force: true })
   await copyInto(tree)
-  const files = ['kontiki', 'sqlite'].flatMap((name) => {
+  const files = ['kontiki', 'server', 'sqlite'].flatMap((name) => {
     const src = `packages/${name}/src`
     const paths = readdirSync(join(tree, src), { recursive: true, encoding: 'utf8' })
     return paths.map((path) => `${src}/${path.replaceAll('\\', '/')}`).filter(isTarget)
