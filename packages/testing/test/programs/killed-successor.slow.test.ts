@@ -6,7 +6,13 @@ import { Checks } from '../../src/programs/program.ts'
 import { createWorkloads, play, programOptions } from '../../src/programs/run.ts'
 import { SharedHost } from '../../src/programs/shared-host.ts'
 import { Stage } from '../../src/programs/stage.ts'
-import { faultNamed, HostWorld, Marks, type Workload, type WorldServer } from '../../src/sim/index.ts'
+import {
+  faultNamed,
+  HostWorld,
+  Marks,
+  type Workload,
+  type WorldServer,
+} from '../../src/sim/index.ts'
 import type { SimulatedMember } from '../../src/simulated-member.ts'
 
 const overrides = { servers: 3, foreign: null, safetyMs: 20_000, faults: null, programs: true }
