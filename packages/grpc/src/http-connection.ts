@@ -28,7 +28,7 @@ export class HttpConnection {
 
   /** Counts a request until its response is sent. Returns false if it must not be answered. */
   accepts(response: ServerResponse, isExempt: () => boolean): boolean {
-    if (this.#openRequests > 0) this.#isExempt ||= isExempt()
+    this.#isExempt ||= isExempt()
     if (++this.#openRequests > pipelinedRequestsMax && !this.#isExempt) this.#socket.destroy()
     this.#lastResponse = response
     if (this.#isEnding) this.announceEnd()

@@ -66,6 +66,15 @@ test('a client with the token may pipeline more requests', async () => {
   expect(await text(socket)).toContain('answer 20;')
 })
 
+test('requests without the token do not cut off the answer to one with it', async () => {
+  let calls = 0
+  const { socket } = await open(async () => new Response(`answer ${++calls};`))
+  const withToken = request.replace('host: a', '$&\r\nauthorization: Bearer right')
+  const last = request.replace('host: a', '$&\r\nconnection: close')
+  socket.write(withToken + request.repeat(4) + last)
+  expect(await text(socket)).toContain('answer 1;')
+})
+
 test('a closing port answers the request that an idle connection is just sending', async () => {
   const { port, socket } = await open(async () => new Response(null))
   socket.write(request)
