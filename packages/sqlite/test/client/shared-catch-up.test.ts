@@ -55,3 +55,10 @@ test('a short timeout, an abort or a failed request does not end other queries',
   const timeouts = query.mock.calls.slice(1).map((call: unknown[]) => Object(call[1]).timeoutMs)
   expect(timeouts.filter((ms) => ms === 1)).toHaveLength(1)
 })
+
+test('queries with different timeouts do not share a request', async () => {
+  const { db, query } = await open()
+  await Promise.all([1000, 9000].map((timeoutMs) => db.all(select, [], { timeoutMs })))
+  const timeouts = query.mock.calls.map((call: unknown[]) => Object(call[1]).timeoutMs)
+  expect(timeouts.toSorted()).toEqual([1000, 9000])
+})
