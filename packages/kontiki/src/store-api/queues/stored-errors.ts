@@ -24,7 +24,7 @@ export function messageOf(error: unknown): string {
 export function stackOf(error: unknown): string | undefined {
   try {
     const { stack } = Object(error)
-    const callsAt = typeof stack === 'string' ? stack.search(/\n\s+at /) : -1
+    const callsAt = typeof stack === 'string' ? stack.search(/\n[ \t]+at /) : -1
     if (callsAt < 0) return undefined
     // The job has the message already, and a long one would leave no room for the calls.
     const title = stack.slice(0, Math.min(callsAt, storedErrorLimits.stackTitleLength))
