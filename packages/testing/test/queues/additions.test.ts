@@ -1,5 +1,5 @@
 /** A job's own attempts and backoff, its times and stack trace, `onDone`, and `finished`. */
-import { PermanentError, RetryLater } from 'kontiki'
+import { type Job, PermanentError, RetryLater } from 'kontiki'
 import { expect, test } from 'vitest'
 import { hang, open } from './queues.ts'
 
@@ -27,6 +27,23 @@ test("a job's attempts and backoff override the worker's, also after a retry", a
   await cluster.run(20_000)
   expect(starts.own).toHaveLength(6)
   expect(await queue.get('own')).toMatchObject({ state: 'failed', attempt: 3 })
+})
+
+test("a job's backoff of 0 overrides the worker's", async () => {
+  const { cluster, queue } = open()
+  await queue.add(1, { id: 'job', backoff: 0 })
+  void queue.work(fail, { backoff: '1h', onError })
+  await cluster.run(1000)
+  expect(await queue.get('job')).toMatchObject({ state: 'failed', attempt: 5 })
+})
+
+test('a replaced job has the attempts and the backoff of its replacement', async () => {
+  const { cluster, queue } = open()
+  await queue.add(1, { id: 'job', attempts: 1 })
+  await queue.add(2, { id: 'job', replace: true, attempts: 3, backoff: 0 })
+  void queue.work(fail, { backoff: '1h', onError })
+  await cluster.run(1000)
+  expect(await queue.get('job')).toMatchObject({ state: 'failed', attempt: 3, input: 2 })
 })
 
 test('a job with one attempt fails when its worker crashes', async () => {
@@ -80,12 +97,25 @@ test('a job shows when it was added, and when its last attempt began', async () 
   ])
 })
 
+test('onError sees the start of the last attempt, even if the job is not kept', async () => {
+  const { cluster, eve } = open()
+  const queue = eve.queue('unkept', { keepFailed: false })
+  await queue.add(1, { id: 'job', delay: '2s', attempts: 1 })
+  const jobs: (Job | null)[] = []
+  void queue.work(fail, { onError: async () => void jobs.push(await queue.get('job')) })
+  await cluster.run(3000)
+  const { addedAt = NaN, startedAt = NaN } = jobs[0] ?? {}
+  expect(Math.round((startedAt - addedAt) / 1000)).toBe(2)
+})
+
 test('a failed job has a bounded stack trace, even if its message is long', async () => {
   const { cluster, queue } = open()
   const errors: Record<string, () => unknown> = {
     long: () => new Error('x'.repeat(50_000)),
     deep: () => Object.assign(new Error(), { stack: `Error${'\n    at deep'.repeat(5000)}` }),
     string: () => 'only a string',
+    // A search that starts again at each line would block the member for an hour.
+    blank: () => new Error(`${'\n'.repeat(3_000_000)}end`),
   }
   for (const id of Object.keys(errors)) await queue.add(id, { id })
   void queue.work((id) => Promise.reject(errors[`${id}`]?.()), { attempts: 1, onError })
@@ -93,11 +123,26 @@ test('a failed job has a bounded stack trace, even if its message is long', asyn
   const { stack = '' } = (await queue.get('long')) ?? {}
   expect(stack).toMatch(/^Error: x{193}\n +at .*additions\.test/)
   expect((await queue.get('deep'))?.stack).toHaveLength(2000)
+  expect((await queue.get('blank'))?.stack).toContain('additions.test')
   expect(await queue.get('string')).not.toHaveProperty('stack')
   await queue.pause()
   await queue.retry('long')
   expect(await queue.get('long')).not.toHaveProperty('stack')
 })
+
+test.each([false, undefined])(
+  'onDone gets a result that is not stored (keep: %s)',
+  async (keep) => {
+    const { cluster, eve } = open()
+    const queue = eve.queue('mails', keep === false ? { keep } : {})
+    const [response, results] = [new Response(''), [] as unknown[]]
+    await queue.add(1)
+    void queue.work(() => response, { onDone: (result) => results.push(result) })
+    await cluster.run(1000)
+    expect(results).toHaveLength(1)
+    expect(results[0]).toBe(response)
+  },
+)
 
 test('onDone follows the commit of each done job, and its error changes no job', async () => {
   const { cluster, eve, queue } = open()

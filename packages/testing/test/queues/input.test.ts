@@ -1,11 +1,12 @@
 /** A bad value fails only its own call or job. Also the keys of a queue, as a stored format. */
-import { jsonCodec, textCodec } from 'kontiki'
+import { type JobRun, jsonCodec, textCodec } from 'kontiki'
 import { expect, test } from 'vitest'
 import { collectWarnings } from '../../../../test/harness/warnings.ts'
-import { all, contentsOf, hang, none, numbers, open } from './queues.ts'
+import { all, collectSimulatedWarnings, contentsOf, hang, none, numbers, open } from './queues.ts'
 
 const large = 'x'.repeat(64 * 1024 - 2)
 const prefix = '_kontiki/queues/q/v1/'
+const droppedWarning = expect.stringMatching(/^KONTIKI_JOB_RESULT_DROPPED .*'q' is done without/)
 
 test('a bad call is refused, and changes nothing', async () => {
   const { eve, queue } = open()
@@ -119,6 +120,7 @@ test.each([
 ])(
   'a job whose handler returns %s is done with its changes, without a result',
   async (_, result) => {
+    const warnings = collectSimulatedWarnings()
     const { cluster, eve, queue } = open()
     const errors: unknown[] = []
     await queue.add('input', { id: 'job' })
@@ -135,6 +137,31 @@ test.each([
     expect(job).not.toHaveProperty('result')
     expect(await eve.get('made')).toMatchObject({ value: 1, version: 1 })
     expect(errors).toEqual([])
+    expect([...warnings]).toEqual([droppedWarning])
+  },
+)
+
+test.each([
+  { changed: 22, job: { state: 'done', result: large }, isMade: true, warns: false },
+  { changed: 23.5, job: { state: 'done' }, isMade: true, warns: true },
+  { changed: 25, job: { state: 'failed' }, isMade: false, warns: false },
+])(
+  'beside changes of $changed times 64 KiB, a result is dropped only if that saves the job',
+  async ({ changed, job, isMade, warns }) => {
+    const warnings = collectSimulatedWarnings()
+    const { cluster, eve, queue } = open()
+    await queue.add('input', { id: 'job' })
+    const value = 'x'.repeat(changed * 64 * 1024)
+    const handle = (_: unknown, { changes }: JobRun) => {
+      changes.push({ put: 'made', value })
+      return large
+    }
+    void queue.work(handle, { onError: () => {} })
+    await cluster.run(2000)
+    const { state, attempt, result } = (await queue.get('job')) ?? {}
+    expect({ state, attempt, result }).toEqual({ ...job, attempt: 1 })
+    expect((await eve.get('made')) !== null).toBe(isMade)
+    expect([...warnings]).toEqual(warns ? [droppedWarning] : [])
   },
 )
 

@@ -3,12 +3,22 @@ import { type JobRun, KontikiError, type Store } from 'kontiki'
 import { StoreConnection } from 'kontiki/internal/store-api'
 import { onTestFinished, vi } from 'vitest'
 import { openCluster, type StoreClusterSettings } from '../../src/index.ts'
+import { ProcessRuntime } from '../../src/simulated-program.ts'
 
 export function open(settings: Partial<StoreClusterSettings> = {}) {
   const cluster = openCluster(3, { ...settings, store: true })
   onTestFinished(() => cluster.close().then(() => void vi.restoreAllMocks()))
   const [ada, bob, eve] = [cluster.connect('ada'), cluster.connect('bob'), cluster.connect('eve')]
   return { cluster, ada, bob, eve, queue: eve.queue('q') }
+}
+
+/** Collects the warnings of simulated programs, which otherwise emit none. Each has its code. */
+export function collectSimulatedWarnings(): Set<string> {
+  const warnings = new Set<string>()
+  const warn = (code: string, text: string) => warnings.add(`${code} ${text}`)
+  Object.assign(ProcessRuntime.prototype, { warn })
+  onTestFinished(() => void Reflect.deleteProperty(ProcessRuntime.prototype, 'warn'))
+  return warnings
 }
 
 export const none = { waiting: 0, running: 0, done: 0, failed: 0 }

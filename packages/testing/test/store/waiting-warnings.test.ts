@@ -1,18 +1,12 @@
 /** Calls that can wait without end emit a warning. */
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { openCluster } from '../../src/index.ts'
-import { ProcessRuntime } from '../../src/simulated-program.ts'
-import { hang, jobsOf } from '../queues/queues.ts'
+import { collectSimulatedWarnings, hang, jobsOf } from '../queues/queues.ts'
 
 function open() {
   const cluster = openCluster(1, { store: true, quotaBytes: 100_000, historyMs: 1000 })
-  const warnings = new Set<string>()
-  const warn = (code: string, text: string) => warnings.add(`${code} ${text}`)
-  Object.assign(ProcessRuntime.prototype, { warn })
-  onTestFinished(() => {
-    Reflect.deleteProperty(ProcessRuntime.prototype, 'warn')
-    return cluster.close()
-  })
+  const warnings = collectSimulatedWarnings()
+  onTestFinished(() => cluster.close())
   return { cluster, store: cluster.connect('ada'), warnings }
 }
 

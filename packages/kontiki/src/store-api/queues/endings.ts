@@ -5,6 +5,7 @@
 import { noBytes } from '../../base/bytes.ts'
 import { quoted } from '../../library/index.ts'
 import type { Operation, TransactionRequest } from '../../store/index.ts'
+import { isTooLarge } from '../connection/pages.ts'
 import { isA, type Outcome, PermanentError, RetryLater } from './attempt.ts'
 import { jobOf } from './jobs.ts'
 import {
@@ -40,13 +41,21 @@ export interface ClaimedJob {
   readonly stored: Uint8Array
 }
 
+/** The result of a handler, with the error that has kept it from being stored, if there is one. */
+interface Done {
+  readonly result: unknown
+  readonly dropReason: unknown
+}
+
 /** The transaction that ends a claim. */
 export interface Ending extends TransactionRequest {
   readonly isPostponed?: boolean
   /** The handler's changes in it, if the job is done. */
   readonly changes?: readonly Operation[]
-  /** The handler's result, if the job is done. It is reported once the store has recorded that. */
-  readonly done?: { readonly result: unknown }
+  /** What is reported once the store has recorded that the job is done. */
+  readonly done?: Done
+  /** Returns the same ending without the result, if this one stores a result. */
+  readonly withoutResult?: (dropReason: unknown) => Promise<Ending>
   /** The error of a last attempt. It is reported once the worker knows if the job has failed. */
   readonly last?: { readonly error: unknown }
 }
@@ -61,8 +70,10 @@ export class JobEndings {
   /** Returns the transaction that records the outcome of an attempt. */
   async after(job: ClaimedJob, record: JobRecord, outcome: Outcome): Promise<Ending> {
     if (outcome.kind === 'done') {
-      const success = this.#successTransaction(job, record, outcome.result, outcome.changes)
-      return success.catch((error) => this.refused(job, error))
+      const { result, changes } = outcome
+      const dropReason = this.#worker.retention.done > 0 ? problemOf(result) : undefined
+      const success = this.#successTransaction(job, record, { result, dropReason }, changes)
+      return success.catch((error) => this.#invalidChanges(job, error))
     }
     if (isA(RetryLater, outcome.error)) return this.#postponed(job, record, outcome.error)
     if (outcome.kind === 'returned') return this.returned(job)
@@ -71,22 +82,23 @@ export class JobEndings {
   }
 
   /** Passes the error of a failed attempt to `onError`. */
-  report({ id, stored }: ClaimedJob, error: unknown, isLast = false): void {
+  report({ id, claim, stored }: ClaimedJob, error: unknown, isLast = false): void {
     const { deletedJobs, keys, report, retention } = this.#worker
     const { attempt, input } = endedAttemptOf(stored)
     const failed = withHiddenInput({ attempt, isLast, input })
     const call = () => report(error, id, failed)
     if (!isLast || retention.failed > 0) return void call()
     const name = keys.root + id
-    const deleted = { ...jobOf(id, 'failed', stored), attempt, error: messageOf(error) }
+    const deleted = { ...jobOf(id, 'failed', stored, claim), attempt, error: messageOf(error) }
     deletedJobs.set(name, deleted)
     void call().then(() => {
       if (deletedJobs.get(name) === deleted) deletedJobs.delete(name)
     })
   }
 
-  /** Passes the result of a job that is done to `onDone`. */
-  reportDone({ id, stored }: ClaimedJob, result: unknown): void {
+  /** Passes the result of a job that is done to `onDone`, and warns if it was dropped. */
+  reportDone({ id, stored }: ClaimedJob, { result, dropReason }: Done): void {
+    if (dropReason !== undefined) this.#warnOfDroppedResult(dropReason)
     this.#worker.reportDone?.(result, id, withHiddenInput(endedAttemptOf(stored)))
   }
 
@@ -97,10 +109,11 @@ export class JobEndings {
     return this.#endingTransaction(job, [put(this.#worker.keys.waiting(record, job.id), noBytes)])
   }
 
-  /** Fails a job permanently if its changes cannot be stored: a retry repeats effects. */
-  refused(job: ClaimedJob, cause: unknown): Promise<Ending> {
-    const problem = `the changes cannot be stored: ${messageOf(cause)}`
-    return this.#failureTransaction(job, new PermanentError(problem, { cause }), 1)
+  /** Replaces the ending of a done job that the store has refused. */
+  refused(job: ClaimedJob, { withoutResult }: Ending, cause: unknown): Promise<Ending> {
+    // The result and the changes share one request, and the changes may fit alone.
+    if (withoutResult === undefined || !isTooLarge(cause)) return this.#invalidChanges(job, cause)
+    return withoutResult(cause).catch((error) => this.#invalidChanges(job, error))
   }
 
   /**
@@ -135,13 +148,24 @@ export class JobEndings {
     return { ...this.#waitAgain(job, record), isPostponed: true }
   }
 
-  async #successTransaction(job: ClaimedJob, record: JobRecord, result: unknown, changes: unknown) {
+  /** Fails a job permanently if its changes cannot be stored: a retry repeats effects. */
+  #invalidChanges(job: ClaimedJob, cause: unknown): Promise<Ending> {
+    const problem = `the changes cannot be stored: ${messageOf(cause)}`
+    return this.#failureTransaction(job, new PermanentError(problem, { cause }), 1)
+  }
+
+  async #successTransaction(
+    job: ClaimedJob,
+    record: JobRecord,
+    { result, dropReason }: Done,
+    changes: unknown,
+  ): Promise<Ending> {
     const { connection, encodeChanges, keys, retention, space } = this.#worker
     const isKept = retention.done > 0
     const operations = encodeChanges(changes)
     const { lane, time, attempt, addedAt } = record
     const finishedAt = Math.floor(connection.runtime.wallClock())
-    const stored = isKept ? this.#storableResult(result) : undefined
+    const stored = isKept && dropReason === undefined ? result : undefined
     const times = { addedAt, startedAt: startOfClaim(job.claim), finishedAt }
     const fields = { lane, time, attempt: attempt + 1, ...times, result: stored }
     const done = isKept ? encodeRecord(fields) : noBytes
@@ -157,25 +181,23 @@ export class JobEndings {
     }
     keepMs = Math.min(keepMs, retention.done)
     const moved = this.#moveToFinalState(job, 'done', done, keepMs, operations)
-    return { ...moved, changes: operations, done: { result } }
-  }
-
-  /** Drops a result that cannot be stored. Its handler has succeeded, and must not run again. */
-  #storableResult(result: unknown): unknown {
-    try {
-      checkValue('result', result)
-      return result
-    } catch (error) {
-      const { connection, keys } = this.#worker
-      const subject = `a job of the queue ${quoted(keys.name)} is done without its result`
-      const remedy = 'let the handler return plain JSON, or nothing'
-      const text = `${subject}: ${quoted(messageOf(error))}; ${remedy}`
-      connection.runtime.warn?.('KONTIKI_JOB_RESULT_DROPPED', text, subject)
-      return undefined
+    const ending = { ...moved, changes: operations, done: { result, dropReason } }
+    if (stored === undefined) return ending
+    const withoutResult = (dropReason: unknown): Promise<Ending> => {
+      return this.#successTransaction(job, record, { result, dropReason }, changes)
     }
+    return { ...ending, withoutResult }
   }
 
-  /** `stack` is kept if the job has failed. Only an error of the handler has a useful one. */
+  #warnOfDroppedResult(reason: unknown): void {
+    const { connection, keys } = this.#worker
+    const subject = `a job of the queue ${quoted(keys.name)} is done without its result`
+    const remedy = 'let the handler return a small value of plain JSON, or nothing'
+    const text = `${subject}: ${quoted(messageOf(reason))}; ${remedy}`
+    connection.runtime.warn?.('KONTIKI_JOB_RESULT_DROPPED', text, subject)
+  }
+
+  /** `stack` is kept if the job has failed. A crash or a refusal by the store has no useful one. */
   async #failureTransaction(job: ClaimedJob, error: unknown, backoffShare: number, stack?: string) {
     const { connection, keys, retention, rules, space } = this.#worker
     const before = decodeRecord(job.stored)
@@ -229,6 +251,19 @@ export class JobEndings {
   #endingTransaction({ id, claim }: ClaimedJob, operations: readonly Operation[]): Ending {
     const running = this.#worker.keys.of('running', id)
     return when([hasValue(running, claim)], [remove(running), ...operations])
+  }
+}
+
+/**
+ * Returns why a result cannot be stored, or undefined. Such a result does not fail its job, because
+ * the handler has succeeded, and must not run again.
+ */
+function problemOf(result: unknown): unknown {
+  try {
+    checkValue('result', result)
+    return undefined
+  } catch (error) {
+    return error ?? 'the result cannot be read'
   }
 }
 

@@ -94,7 +94,7 @@ export interface QueueAccess<Connection = StoreConnection> {
 /** Like `QueueAccess`, for functions that only read. */
 export type QueueReader = QueueAccess<StoreReader>
 
-/** `claim` is that of a running job. */
+/** `claim` is that of an attempt which the record does not include yet. */
 export function jobOf(id: string, state: JobState, value: Uint8Array, claim?: Uint8Array): Job {
   const record = decodeRecord(value) ?? { lane: 3, time: 0, attempt: 0, error: invalidRecord }
   // The job's own settings are not among its public fields.

@@ -250,7 +250,7 @@ export class Shift {
       hasEnded = result.results[0] !== undefined && asTransaction(result.results[0]).succeeded
     } catch (error) {
       if (!ending?.operation.changes || this.#isOver(error)) throw error
-      const operation = await this.#endings.refused(ending.job, error)
+      const operation = await this.#endings.refused(ending.job, ending.operation, error)
       return this.#finishAndClaim({ ...ending, operation }, claim, true)
     } finally {
       const last = ending?.operation.last
@@ -259,8 +259,7 @@ export class Shift {
     }
     if (!result.succeeded) throw new StoreError('leaseNotFound')
     const done = hasEnded ? ending?.operation.done : undefined
-    if (done)
-      ending?.context.runInAsyncScope(() => this.#endings.reportDone(ending.job, done.result))
+    if (done) ending?.context.runInAsyncScope(() => this.#endings.reportDone(ending.job, done))
     this.#backlog?.recordClaimTime(runtime.now() - sentAtMs)
     if (ending && !hasEnded) {
       const { job, operation } = ending
