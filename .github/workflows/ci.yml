@@ -37,7 +37,7 @@ jobs:
           node-version: ${{ matrix.node }}
           cache: npm
       - if: contains(matrix.stages, 'tools')
-        run: sudo apt-get update && sudo apt-get install -y etcd-server etcd-client nghttp2-client
+        run: sudo apt-get update && sudo apt-get install -y etcd-server etcd-client nghttp2-client strace
       - run: .ci/run ${{ matrix.stages }}
 
   parts:
