@@ -1,6 +1,13 @@
 /** The types of SQL rows and parameters. */
 import { openStore } from 'kontiki'
-import { type Database, defineDatabase, type SqlValue, type Transaction } from 'kontiki/sqlite'
+import {
+  type BatchStatement,
+  type Database,
+  defineDatabase,
+  type Params,
+  type SqlValue,
+  type Transaction,
+} from 'kontiki/sqlite'
 import { expectTypeOf } from 'vitest'
 
 interface User {
@@ -53,4 +60,10 @@ export async function namedParametersCanHaveAnInterface(db: Database, user: User
 
 export function aProcedureAcceptsAnInterface(tx: Transaction, user: User): void {
   tx.run('VALUES (:id, :name)', user)
+}
+
+export function programsCanReadParameters(params: Params, statement: BatchStatement): void {
+  type Value = SqlValue | boolean
+  expectTypeOf(params).toEqualTypeOf<readonly Value[] | Readonly<Record<string, Value>>>()
+  expectTypeOf(statement.params).toEqualTypeOf<Params | undefined>()
 }

@@ -1,7 +1,7 @@
 /** Accepts named parameters with their prefixes, such as `{ $seat: 1 }`, as node:sqlite does. */
 import { SqlError } from '../engine/errors.ts'
 import { tokensOf } from '../engine/sql-text.ts'
-import { isPlainObject, type Params } from '../engine/values.ts'
+import { type GivenParams, isPlainObject } from '../engine/values.ts'
 
 const prefixedName = /^[:@$]./
 
@@ -9,7 +9,10 @@ const prefixedName = /^[:@$]./
  * Removes the prefixes of the names that a statement uses. The caller does this, and not the
  * engine, because a log entry must have the same result in all releases.
  */
-export function withBareNames<Given extends Params | undefined>(sql: string, params: Given): Given {
+export function withBareNames<Given extends GivenParams | undefined>(
+  sql: string,
+  params: Given,
+): Given {
   if (Array.isArray(params) || !isPlainObject(params) || typeof sql !== 'string') return params
   if (!Object.keys(params).some((name) => prefixedName.test(name))) return params
   const values = new Map<string, unknown>(Object.entries(params))

@@ -10,6 +10,7 @@ import {
 import type { Step } from '../engine/commands.ts'
 import { SqlError } from '../engine/errors.ts'
 import {
+  type GivenParams,
   objectOf,
   type PackedTable,
   type Params,
@@ -25,11 +26,11 @@ import { withBareNames } from './parameter-names.ts'
 import type { StatementReporter } from './telemetry.ts'
 
 /** A statement of a batch. */
-export interface BatchStatement {
+export interface BatchStatement<Values = Params> {
   /** The text of one SQL statement. */
   readonly sql: string
   /** The values for the statement's placeholders. */
-  readonly params?: Params
+  readonly params?: Values
   /** The batch fails unless the statement returns this many rows, or changes this many. */
   readonly expectRows?: number
 }
@@ -59,7 +60,7 @@ export abstract class Statements {
   /** Runs one statement. Resolves with the number of changed rows, and those of `RETURNING`. */
   async run<Shape = Row>(
     sql: string,
-    params?: Params,
+    params?: GivenParams,
     settings?: QuerySettings,
   ): Promise<RunResult<Shape>> {
     try {
@@ -71,7 +72,11 @@ export abstract class Statements {
   }
 
   /** Returns all rows of a statement. */
-  async all<Shape = Row>(sql: string, params?: Params, settings?: QuerySettings): Promise<Shape[]> {
+  async all<Shape = Row>(
+    sql: string,
+    params?: GivenParams,
+    settings?: QuerySettings,
+  ): Promise<Shape[]> {
     try {
       const table = await this.#statement(sql, params, settings, false)
       return resultOf<Shape>(restoreColumnNames(sql, table)).rows
@@ -83,7 +88,7 @@ export abstract class Statements {
   /** Returns the first row of a statement; undefined if it has none. */
   async get<Shape = Row>(
     sql: string,
-    params?: Params,
+    params?: GivenParams,
     settings?: QuerySettings,
   ): Promise<Shape | undefined> {
     try {
@@ -99,7 +104,7 @@ export abstract class Statements {
   }
 
   /** Like `run`, with each row as an array. So columns can have equal names. */
-  async table(sql: string, params?: Params, settings?: QuerySettings): Promise<Table> {
+  async table(sql: string, params?: GivenParams, settings?: QuerySettings): Promise<Table> {
     try {
       const table = await this.#statement(sql, params, settings, false)
       return this.present(restoreColumnNames(sql, table), unpacked)
@@ -110,7 +115,7 @@ export abstract class Statements {
 
   /** Runs several statements, of which all take effect or none. */
   async batch(
-    statements: readonly BatchStatement[],
+    statements: readonly BatchStatement<GivenParams>[],
     settings?: OperationSettings,
   ): Promise<RunResult[]> {
     return (await this.#batch(statements, settings)).map((table) =>
@@ -120,7 +125,7 @@ export abstract class Statements {
 
   /** Like `batch`, with each row as an array. */
   async tables(
-    statements: readonly BatchStatement[],
+    statements: readonly BatchStatement<GivenParams>[],
     settings?: OperationSettings,
   ): Promise<Table[]> {
     return (await this.#batch(statements, settings)).map((table) => this.present(table, unpacked))
@@ -137,7 +142,7 @@ export abstract class Statements {
   /** @internal */
   protected abstract execute(
     sql: string,
-    params: Params | undefined,
+    params: GivenParams | undefined,
     settings: QuerySettings | undefined,
     isFirstOnly: boolean,
   ): PackedTable | Promise<PackedTable>
@@ -150,7 +155,7 @@ export abstract class Statements {
 
   #statement(
     sql: string,
-    params: Params | undefined,
+    params: GivenParams | undefined,
     settings: QuerySettings | undefined,
     isFirstOnly: boolean,
   ): PackedTable | Promise<PackedTable> {
@@ -159,7 +164,7 @@ export abstract class Statements {
   }
 
   async #batch(
-    statements: readonly BatchStatement[],
+    statements: readonly BatchStatement<GivenParams>[],
     given: OperationSettings = {},
   ): Promise<PackedTable[]> {
     if (!Array.isArray(statements)) throw badBatchError()

@@ -1,13 +1,13 @@
 /** Procedures: functions of the program that read and write in one transaction, on every server. */
 import { isLocalFailure } from 'kontiki/internal/state-machine'
 import { deterministicError, SqlError } from './errors.ts'
-import { type PackedTable, type Params, type Row, type RunResult, resultOf } from './values.ts'
+import { type GivenParams, type PackedTable, type Row, type RunResult, resultOf } from './values.ts'
 
 /** The database inside a procedure. Its methods are synchronous. */
 export interface Transaction {
-  run<Shape = Row>(sql: string, params?: Params): RunResult<Shape>
-  all<Shape = Row>(sql: string, params?: Params): Shape[]
-  get<Shape = Row>(sql: string, params?: Params): Shape | undefined
+  run<Shape = Row>(sql: string, params?: GivenParams): RunResult<Shape>
+  all<Shape = Row>(sql: string, params?: GivenParams): Shape[]
+  get<Shape = Row>(sql: string, params?: GivenParams): Shape | undefined
 }
 
 /**
@@ -55,7 +55,7 @@ export function callProcedure(
 ): unknown {
   const failures: unknown[] = []
   let [isOver, statements] = [false, 0]
-  const run = <Shape>(sql: string, params: Params = []): RunResult<Shape> => {
+  const run = <Shape>(sql: string, params: GivenParams = []): RunResult<Shape> => {
     if (isOver) throw new SqlError('REFUSED', 'the transaction of this procedure has ended')
     if (failures.length > 0) throw failures[0]
     try {
@@ -69,8 +69,9 @@ export function callProcedure(
       throw failures[0]
     }
   }
-  const all = <Shape>(sql: string, params?: Params): Shape[] => run<Shape>(sql, params).rows
-  const get = <Shape>(sql: string, params?: Params): Shape | undefined => all<Shape>(sql, params)[0]
+  const all = <Shape>(sql: string, params?: GivenParams): Shape[] => run<Shape>(sql, params).rows
+  const get = <Shape>(sql: string, params?: GivenParams): Shape | undefined =>
+    all<Shape>(sql, params)[0]
   try {
     const result = procedure({ run, all, get }, ...(args as never[]))
     if (result instanceof Promise) {

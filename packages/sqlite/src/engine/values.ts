@@ -15,13 +15,10 @@ import { SqlError } from './errors.ts'
 export type SqlValue = null | number | bigint | string | Uint8Array
 
 /** The values for `?` and `?1` as an array, or those for `:name`, `@name` and `$name`. */
-export type Params =
-  | readonly (SqlValue | boolean)[]
-  | Readonly<Record<string, SqlValue | boolean>>
-  | ObjectParams
+export type Params = readonly (SqlValue | boolean)[] | Readonly<Record<string, SqlValue | boolean>>
 
-/** Named parameters whose type is an interface. Their values are checked only at run time. */
-type ObjectParams = object & { readonly [Symbol.iterator]?: never }
+/** Calls also take named parameters whose type is an interface, and check those at run time. */
+export type GivenParams = Params | (object & { readonly [Symbol.iterator]?: never })
 
 /** A row, with a property for each column. */
 export type Row = Record<string, SqlValue>
