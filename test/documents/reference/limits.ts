@@ -51,7 +51,10 @@ export const limits: Readonly<Record<string, Readonly<Record<string, string>>>> 
     memoryPerQuotaByte: 'plus {} times its quota',
     quotaBytesMin: '| less | {} |',
   },
-  'kontiki/src/store-api/queues/stored-errors.ts': { length: 'and its `errors` | {} characters' },
+  'kontiki/src/store-api/queues/stored-errors.ts': {
+    length: 'and its `errors` | {} characters',
+    stackLength: 'of a failed job | {} characters',
+  },
   'kontiki/src/store-api/queues/settings.ts': {
     nameBytesMax: 'the id of a job | 1 to {} bytes',
     valueBytesMax: 'an input; a result | {} of JSON',

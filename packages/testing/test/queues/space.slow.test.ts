@@ -1,5 +1,5 @@
 /** A queue leaves room in its store, for its workers and for other keys. */
-import type { JobRun } from 'kontiki'
+import type { JobRun, Queue } from 'kontiki'
 import { expect, test } from 'vitest'
 import { contentsOf, hang, jobsOf, none, numbers, open } from './queues.ts'
 
@@ -135,14 +135,38 @@ test('cancel, resume and clear work in a full store', async () => {
   expect(await codeOf(eve.put('more', 1))).toBe('ok')
 })
 
-test('stack traces take only a small part of the store', async () => {
-  const { cluster, queue } = await openSmall()
-  const error = Object.assign(new Error(), { stack: `Error${'\n    at deep'.repeat(200)}` })
-  void queue.work(() => Promise.reject(error), { attempts: 1, onError: () => {} })
+const deepError = Object.assign(new Error(), { stack: `Error${'\n    at deep'.repeat(200)}` })
+const failDeeply = () => Promise.reject(deepError)
+const failingOnce = { attempts: 1, onError: () => {} }
+
+async function stackBytesOf(queue: Queue): Promise<number> {
+  let bytes = 0
+  for await (const { stack = '' } of queue.jobs('failed')) bytes += stack.length
+  return bytes
+}
+
+test('stack traces take a small part of the store, whatever workers have stopped', async () => {
+  const { cluster, eve, queue } = await openSmall()
+  for (const n of numbers(5)) await eve.queue(`q${n}`).work(hang, { signal: AbortSignal.abort() })
+  void queue.work(failDeeply, failingOnce)
   await queue.addAll(jobsOf(500))
   while ((await queue.counts()).failed < 500) await cluster.run(1000)
-  let stackBytes = 0
-  for await (const { stack = '' } of queue.jobs('failed')) stackBytes += stack.length
+  const stackBytes = await stackBytesOf(queue)
   expect(stackBytes).toBeGreaterThan(0.02 * quotaBytes)
+  expect(stackBytes).toBeLessThan(0.05 * quotaBytes)
+})
+
+test('the queues of a program share the room for stack traces', async () => {
+  const { cluster, ada } = await openSmall()
+  const queues = numbers(5).map((n) => ada.queue(`q${n}`))
+  for (const queue of queues) void queue.work(failDeeply, failingOnce)
+  let stackBytes = 0
+  for (const queue of queues) {
+    await queue.addAll(jobsOf(30))
+    while ((await queue.counts()).failed < 30) await cluster.run(1000)
+    const bytes = await stackBytesOf(queue)
+    expect(bytes).toBeGreaterThan(0)
+    stackBytes += bytes
+  }
   expect(stackBytes).toBeLessThan(0.05 * quotaBytes)
 })

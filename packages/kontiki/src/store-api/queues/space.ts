@@ -56,7 +56,10 @@ const adviceCacheMs = 5000
 /** Done jobs always count as few below this share of the free space. */
 const fewDoneJobsShare = 0.05
 
-/** A queue's failed jobs keep stack traces while they take less than this share of the quota. */
+/**
+ * A queue's failed jobs keep stack traces while they take less than this share of the quota. The
+ * connection's workers divide it, so that many queues do not fill the store together.
+ */
 const stacksShareMax = 0.05
 
 type FinalState = 'done' | 'failed'
@@ -67,6 +70,8 @@ interface SizeEstimate {
 }
 
 export class StoreSpace {
+  /** The number of workers that are running on this connection. */
+  workersCount = 0
   readonly #connection: StoreConnection
   #stats = { bytes: 0, usedBytes: 0, historyBytes: 0, quotaBytes: Infinity }
   #readAtMs = -Infinity
@@ -137,7 +142,7 @@ export class StoreSpace {
   /** Whether one more failed job may keep its stack trace, which can be most of its size. */
   async hasRoomForStack(keys: QueueKeys, bytes: number): Promise<boolean> {
     const size = await this.#sizeWithJob(keys, 'failed', bytes)
-    return size < stacksShareMax * this.#stats.quotaBytes
+    return size * this.workersCount < stacksShareMax * this.#stats.quotaBytes
   }
 
   /** Adds a job of this size to the estimate for its queue and state, and returns the sum. */
