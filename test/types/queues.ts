@@ -1,5 +1,5 @@
 /** The types of the inputs and results of jobs. */
-import type { Queue, Store } from 'kontiki'
+import type { Queue, Store, WorkSettings } from 'kontiki'
 import { expectTypeOf } from 'vitest'
 
 interface Mail {
@@ -46,4 +46,10 @@ export async function changesHaveTheValuesOfTheStore(store: Store<number>): Prom
     // @ts-expect-error: the store holds numbers
     changes.push({ put: 'sent', value: 'one' })
   })
+}
+
+export function plainWorkSettingsFitEveryQueue(mails: Queue<Mail, string>): void {
+  type MailSettings = NonNullable<Parameters<typeof mails.work>[1]>
+  expectTypeOf<MailSettings>().toExtend<WorkSettings>()
+  expectTypeOf<WorkSettings>().toExtend<MailSettings>()
 }

@@ -57,7 +57,7 @@ export const clearableStates = ['waiting', 'done', 'failed'] as const
 /** A job with a delay, or between two attempts, is `waiting` too. */
 export type JobState = (typeof jobStates)[number]
 
-/** A job, as `queue.get` and `queue.jobs` return it. Times are milliseconds since 1970. */
+/** A job, as `get`, `jobs` and `finished` return it. Times are milliseconds since 1970. */
 export interface Job<Input = unknown, Result = unknown> {
   /** Identifies the job in its queue. `add` returns it. */
   readonly id: string

@@ -66,7 +66,8 @@ export interface DoneAttempt<Input = unknown> {
 }
 
 /** Settings of `queue.work`. Times are seconds, or texts such as `500ms` and `5m`. */
-export interface WorkSettings<Input = unknown, Result = unknown> {
+// biome-ignore lint/suspicious/noExplicitAny: plain `WorkSettings` must fit those of every queue
+export interface WorkSettings<Input = any, Result = any> {
   /** How many jobs this worker runs at a time. Default: 1. */
   readonly concurrency?: number | undefined
   /** How often a job may start. A crash counts, but a clean shutdown does not. Default: 5. */
@@ -92,7 +93,8 @@ export interface WorkSettings<Input = unknown, Result = unknown> {
   readonly onError?: ((error: unknown, id?: string, failed?: FailedAttempt) => void) | undefined
   /**
    * Called with the handler's result, the id of its job, and `{ attempt, input }`, after the store
-   * has recorded that the job is done. After a crash in between, it is not called.
+   * has recorded that the job is done. It is not called after a crash in between, or for a job that
+   * was replaced while it ran. Its own errors go to `onError`, without an id.
    */
   readonly onDone?: ((result: Result, id: string, done: DoneAttempt<Input>) => void) | undefined
 }
