@@ -101,7 +101,7 @@ function FailedJobs({ of }: { readonly of: QueueRow }): JSX.Element {
         <>
           <Text of={error} hasLines />
           {stack !== '' && (
-            <details class="stack">
+            <details>
               <summary>Stack trace</summary>
               <Text of={stack} hasLines />
             </details>
