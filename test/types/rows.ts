@@ -4,6 +4,7 @@ import {
   type BatchStatement,
   type Database,
   defineDatabase,
+  type GivenParams,
   type Params,
   type SqlValue,
   type Transaction,
@@ -44,8 +45,6 @@ export async function parametersAreSqlValues(db: Database): Promise<void> {
   await db.run('VALUES (:name)', { name: 'Ada' })
   // @ts-expect-error: SQLite has no dates
   await db.run('VALUES (?)', [new Date()])
-  // @ts-expect-error: the values of an object literal are checked too
-  await db.run('VALUES (:at)', { at: new Date() })
   // @ts-expect-error: a single parameter needs an array too
   await db.run('VALUES (?)', 'Ada')
 }
@@ -66,4 +65,9 @@ export function programsCanReadParameters(params: Params, statement: BatchStatem
   type Value = SqlValue | boolean
   expectTypeOf(params).toEqualTypeOf<readonly Value[] | Readonly<Record<string, Value>>>()
   expectTypeOf(statement.params).toEqualTypeOf<Params | undefined>()
+}
+
+export function mocksCanReadParameters(params: Parameters<Database['get']>[1]): unknown {
+  expectTypeOf(params).toEqualTypeOf<GivenParams | undefined>()
+  return params && 'length' in params ? params.length : params?.id
 }

@@ -21,7 +21,7 @@ export type {
 export type { DatabaseDefinition } from './engine/definition.ts'
 export { SqlError } from './engine/errors.ts'
 export type { Procedure, Procedures, Transaction } from './engine/procedures.ts'
-export type { Params, Row, RunResult, SqlValue, Table } from './engine/values.ts'
+export type { GivenParams, Params, Row, RunResult, SqlValue, Table } from './engine/values.ts'
 export type {
   DatabaseClient,
   DatabaseClientSettings,

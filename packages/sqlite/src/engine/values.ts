@@ -18,7 +18,8 @@ export type SqlValue = null | number | bigint | string | Uint8Array
 export type Params = readonly (SqlValue | boolean)[] | Readonly<Record<string, SqlValue | boolean>>
 
 /** Calls also take named parameters whose type is an interface, and check those at run time. */
-export type GivenParams = Params | (object & { readonly [Symbol.iterator]?: never })
+// biome-ignore lint/suspicious/noExplicitAny: no other index signature accepts an interface
+export type GivenParams = Params | (Record<string, any> & { readonly [Symbol.iterator]?: never })
 
 /** A row, with a property for each column. */
 export type Row = Record<string, SqlValue>
