@@ -251,3 +251,24 @@ test('a queue writes version 1', async () => {
     [`${prefix}workers/${worker}`]: undefined,
   })
 })
+
+test('a dropped result does not read the changes again, which may have been reused', async () => {
+  const { cluster, eve, queue } = open()
+  for (const id of ['kept', 'dropped']) await queue.add(id, { id })
+  void queue.work((_, { id, changes }) => {
+    let reads = 0
+    const value = {
+      padding: 'x'.repeat(23.5 * 64 * 1024),
+      get reads() {
+        return ++reads
+      },
+    }
+    changes.push({ put: id, value })
+    return id === 'dropped' ? large : 'small'
+  })
+  await cluster.run(2000)
+  const readsOf = async (key: string) => Object((await eve.get(key))?.value).reads
+  expect(await queue.get('dropped')).not.toHaveProperty('result')
+  expect(await readsOf('kept')).toBeGreaterThan(0)
+  expect(await readsOf('dropped')).toBe(await readsOf('kept'))
+})

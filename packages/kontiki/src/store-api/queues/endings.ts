@@ -72,8 +72,12 @@ export class JobEndings {
     if (outcome.kind === 'done') {
       const { result, changes } = outcome
       const dropReason = this.#worker.retention.done > 0 ? problemOf(result) : undefined
-      const success = this.#successTransaction(job, record, { result, dropReason }, changes)
-      return success.catch((error) => this.#invalidChanges(job, error))
+      try {
+        const operations = this.#worker.encodeChanges(changes)
+        return await this.#successTransaction(job, record, { result, dropReason }, operations)
+      } catch (error) {
+        return this.#invalidChanges(job, error)
+      }
     }
     if (isA(RetryLater, outcome.error)) return this.#postponed(job, record, outcome.error)
     if (outcome.kind === 'returned') return this.returned(job)
@@ -158,11 +162,10 @@ export class JobEndings {
     job: ClaimedJob,
     record: JobRecord,
     { result, dropReason }: Done,
-    changes: unknown,
+    operations: readonly Operation[],
   ): Promise<Ending> {
-    const { connection, encodeChanges, keys, retention, space } = this.#worker
+    const { connection, keys, retention, space } = this.#worker
     const isKept = retention.done > 0
-    const operations = encodeChanges(changes)
     const { lane, time, attempt, addedAt } = record
     const finishedAt = Math.floor(connection.runtime.wallClock())
     const stored = isKept && dropReason === undefined ? result : undefined
@@ -184,7 +187,7 @@ export class JobEndings {
     const ending = { ...moved, changes: operations, done: { result, dropReason } }
     if (stored === undefined) return ending
     const withoutResult = (dropReason: unknown): Promise<Ending> => {
-      return this.#successTransaction(job, record, { result, dropReason }, changes)
+      return this.#successTransaction(job, record, { result, dropReason }, operations)
     }
     return { ...ending, withoutResult }
   }
