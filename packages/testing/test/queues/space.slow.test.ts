@@ -145,28 +145,27 @@ async function stackBytesOf(queue: Queue): Promise<number> {
   return bytes
 }
 
-test('stack traces take a small part of the store, whatever workers have stopped', async () => {
-  const { cluster, eve, queue } = await openSmall()
-  for (const n of numbers(5)) await eve.queue(`q${n}`).work(hang, { signal: AbortSignal.abort() })
-  void queue.work(failDeeply, failingOnce)
-  await queue.addAll(jobsOf(500))
-  while ((await queue.counts()).failed < 500) await cluster.run(1000)
-  const stackBytes = await stackBytesOf(queue)
-  expect(stackBytes).toBeGreaterThan(0.02 * quotaBytes)
+test.each([1, 5])('stack traces of %i queues take a small part of the store', async (count) => {
+  const { cluster } = await openSmall()
+  let stackBytes = 0
+  for (const n of numbers(count)) {
+    const queue = cluster.connect(`worker-${n}`).queue(`q${n}`)
+    void queue.work(failDeeply, failingOnce)
+    await queue.addAll(jobsOf(40))
+    while ((await queue.counts()).failed < 40) await cluster.run(1000)
+    stackBytes += await stackBytesOf(queue)
+  }
+  expect(stackBytes).toBeGreaterThan(0.01 * quotaBytes)
   expect(stackBytes).toBeLessThan(0.05 * quotaBytes)
 })
 
-test('the queues of a program share the room for stack traces', async () => {
-  const { cluster, ada } = await openSmall()
-  const queues = numbers(5).map((n) => ada.queue(`q${n}`))
-  for (const queue of queues) void queue.work(failDeeply, failingOnce)
-  let stackBytes = 0
-  for (const queue of queues) {
-    await queue.addAll(jobsOf(30))
-    while ((await queue.counts()).failed < 30) await cluster.run(1000)
-    const bytes = await stackBytesOf(queue)
-    expect(bytes).toBeGreaterThan(0)
-    stackBytes += bytes
-  }
-  expect(stackBytes).toBeLessThan(0.05 * quotaBytes)
+test('beside many other keys, the first failed jobs of a queue keep stack traces', async () => {
+  const { cluster, eve, queue } = open({ quotaBytes: 10 * quotaBytes })
+  for (const n of numbers(3)) await eve.put(`own/${n}`, kilobyte.repeat(1000))
+  await cluster.run(1500)
+  void queue.work(failDeeply, failingOnce)
+  await queue.addAll(jobsOf(20))
+  while ((await queue.counts()).failed < 20) await cluster.run(1000)
+  expect(await stackBytesOf(queue)).toBeGreaterThan(0)
+  expect(await stackBytesOf(queue)).toBeLessThan(10_000)
 })

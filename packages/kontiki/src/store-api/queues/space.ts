@@ -57,10 +57,10 @@ const adviceCacheMs = 5000
 const fewDoneJobsShare = 0.05
 
 /**
- * A queue's failed jobs keep stack traces while they take less than this share of the quota. The
- * connection's workers divide it, so that many queues do not fill the store together.
+ * A failed job keeps its stack trace if the store uses less than the share `store` of its quota, or
+ * the queue's failed jobs less than `queue`. That is small, because a store can have many queues.
  */
-const stacksShareMax = 0.05
+const stackSharesMax = { store: 0.05, queue: 0.001 }
 
 type FinalState = 'done' | 'failed'
 
@@ -70,8 +70,6 @@ interface SizeEstimate {
 }
 
 export class StoreSpace {
-  /** The number of workers that are running on this connection. */
-  workersCount = 0
   readonly #connection: StoreConnection
   #stats = { bytes: 0, usedBytes: 0, historyBytes: 0, quotaBytes: Infinity }
   #readAtMs = -Infinity
@@ -141,8 +139,9 @@ export class StoreSpace {
 
   /** Whether one more failed job may keep its stack trace, which can be most of its size. */
   async hasRoomForStack(keys: QueueKeys, bytes: number): Promise<boolean> {
-    const size = await this.#sizeWithJob(keys, 'failed', bytes)
-    return size * this.workersCount < stacksShareMax * this.#stats.quotaBytes
+    const { usedBytes, quotaBytes } = this.#stats
+    if (usedBytes + this.#writtenBytes < stackSharesMax.store * quotaBytes) return true
+    return (await this.#sizeWithJob(keys, 'failed', bytes)) < stackSharesMax.queue * quotaBytes
   }
 
   /** Adds a job of this size to the estimate for its queue and state, and returns the sum. */

@@ -41,15 +41,6 @@ export interface Worker extends QueueAccess {
 }
 
 export async function work(worker: Worker, stopped: AbortSignal): Promise<void> {
-  worker.space.workersCount++
-  try {
-    await runShifts(worker, stopped)
-  } finally {
-    worker.space.workersCount--
-  }
-}
-
-async function runShifts(worker: Worker, stopped: AbortSignal): Promise<void> {
   const { connection, keys, rules } = worker
   const { leases } = connection
   while (!stopped.aborted) {
