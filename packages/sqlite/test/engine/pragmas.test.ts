@@ -52,7 +52,7 @@ test('a switch has the value that SQLite reads', () => {
   const plain = openPlain()
   const words = ['ON', 'Yes', 'true', 'off', 'no', 'FALSE', 'disabled', 'full', "'on'", '"1"', "''"]
   const numbers = ['0', '1', '2', '00', '-1', '+1', "'+1'", '0x10', '1.5', '.5']
-  const largeNumbers = ['256', '257', '4294967297']
+  const largeNumbers = ['257', '4294967297']
   for (const value of [...words, ...numbers, ...largeNumbers]) {
     for (const sql of [`PRAGMA foreign_keys=${value}`, `pragma "main".[Foreign_Keys](${value});`]) {
       plain(sql)
@@ -60,6 +60,8 @@ test('a switch has the value that SQLite reads', () => {
       expect(parseForeignKeys(sql), sql).toBe(isOn ? 'on' : 'off')
     }
   }
+  // Releases of SQLite disagree about this value, but all members must read it alike.
+  expect(parseForeignKeys('PRAGMA foreign_keys = 256')).toBe('off')
   for (const rest of ['= ?', '= 0 0', '(0', '= 0; SELECT 1', '']) {
     expect(parseForeignKeys(`PRAGMA foreign_keys ${rest}`)).toBeNull()
   }
