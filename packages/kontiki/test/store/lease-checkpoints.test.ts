@@ -102,6 +102,18 @@ test('a renewal succeeds when the log has removed the checkpoint', () => {
   expect(cluster.ask('lease').kind).toBe('lease')
 })
 
+test.each([
+  ['a minute', 100, 50],
+  ['a tenth of its TTL', 6000, 500],
+])('a lease that has used less than %s is renewed at once', (_, ttlSeconds, usedSeconds) => {
+  const cluster = new Cluster()
+  cluster.commit(grant(1n, ttlSeconds))
+  for (let renewals = 0; renewals < 3; renewals++) {
+    cluster.run(usedSeconds)
+    expect(cluster.ask('renewLease')).toMatchObject({ remainingMs: 1000 * ttlSeconds })
+  }
+})
+
 test("a former leader's checkpoint has no effect in a later term", () => {
   const cluster = new Cluster()
   cluster.commit(grant(1n, 600))
