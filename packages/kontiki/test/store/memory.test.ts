@@ -21,6 +21,14 @@ test('values of a little more than half a block do not take a whole block', () =
   expect(keptBytes(machine)).toBeLessThan(1.15 * machine.describe().bytes)
 })
 
+test('the reported memory stays right when blocks are shortened', () => {
+  const machine = new StoreMachine(sizes)
+  for (let at = 0; at < 10_000; at++) machine.execute(put(`${at}`, 'v'.repeat(200)), 1)
+  const { heldBytes } = machine.describe()
+  expect(heldBytes).toBeGreaterThan(0.85 * keptBytes(machine))
+  expect(heldBytes).toBeLessThanOrEqual(keptBytes(machine))
+})
+
 test('an idle follower frees the memory of a compaction, also between keys that stay', () => {
   const machine = new StoreMachine(sizes)
   const write = (at: number, letter: string) => machine.execute(put(`${at}`, letter.repeat(440)), 1)
