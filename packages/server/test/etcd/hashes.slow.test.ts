@@ -1,5 +1,6 @@
 /** The members compare their hashes, and raise the alarm CORRUPT if they differ. */
-import { expect, onTestFinished, test } from 'vitest'
+import { KontikiError, StoreError } from 'kontiki'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
 import type { EtcdOptions } from '../../src/etcd/index.ts'
 import { idOf } from '../../src/etcd/services/ids.ts'
@@ -53,6 +54,16 @@ test.each([
   const locking = client.call('/v3lockpb.Lock/Lock', ['LockRequest', 'LockResponse'], lock)
   await expect(locking).rejects.toThrow(refused)
   expect((await client.range({ key })).count).toBe(1)
+})
+
+test('a comparison goes on after errors, and logs those that are not of the cluster', async () => {
+  const { members, logged } = await openCluster(['a'], { hashCheckMs: 20 })
+  const [bug, refusal] = [new TypeError('a bug'), new StoreError('compacted')]
+  const errors = [new KontikiError('TIMEOUT', 'unknown', 'no majority'), bug, refusal]
+  const timeSlice = vi.spyOn((members[0] as EtcdServer).store, 'timeSlice')
+  for (const error of errors) timeSlice.mockRejectedValueOnce(error)
+  await waitFor('a checksum after the errors', () => timeSlice.mock.calls.length > errors.length)
+  expect(logged).toEqual([bug, refusal])
 })
 
 test('a comparison at the start is repeated if a compaction gets in its way', async () => {
