@@ -205,3 +205,20 @@ test('a change counts as a failed proposal if no majority answers it', async () 
   const metrics = await fetch(`http://127.0.0.1:${last.etcd.port}/metrics`)
   expect(await metrics.text()).toContain('\netcd_server_proposals_failed_total 1\n')
 })
+
+test('with discovery, a learner serves writes and linearizable reads', async () => {
+  const discover = (await freePorts(2)).map((port) => `127.0.0.1:${port}`)
+  const open = async (count: number) => {
+    const place = { id: undefined, servers: undefined, listen: discover[count - 1] }
+    const member = await openMember({ ...place, discover: discover.slice(0, count), size: 1 })
+    onTestFinished(() => member.server.close())
+    return member
+  }
+  await (await open(1)).server.ready()
+  const { server, port } = await open(2)
+  await waitFor('a learner', () => server.status().part === 'learner')
+  const client = new EtcdClient(port)
+  onTestFinished(() => client.close())
+  await client.put('key', 'value')
+  expect((await client.range({ key: bytesOf('key') })).count).toBe(1)
+})
