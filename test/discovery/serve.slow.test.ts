@@ -24,7 +24,10 @@ test('a pod that loses its volume is replaced', async ({ skip }) => {
     { name: 'KONTIKI_DISCOVER', value: environment.KONTIKI_DISCOVER },
     { name: 'KONTIKI_SECRET' },
     { name: 'KONTIKI_MISSING_VOTER' },
+    { name: 'KONTIKI_QUOTA_BYTES' },
+    { name: 'KONTIKI_SQL_QUERY_MEMORY' },
   ])
+  const [, , , quota, queryMemory] = container.env
   const workplace = openWorkplace()
   const names = await startNameServer()
   const hosts = ['127.0.0.2', '127.0.0.3', '127.0.0.4', '127.0.0.5']
@@ -34,6 +37,8 @@ test('a pod that loses its volume is replaced', async ({ skip }) => {
   const env = {
     KONTIKI_DISCOVER: source.replace('//', `//${names.address}/`),
     KONTIKI_SECRET: 'a-secret-of-the-test-that-is-long-enough',
+    KONTIKI_QUOTA_BYTES: quota.value,
+    KONTIKI_SQL_QUERY_MEMORY: queryMemory.value,
   }
   const startPod = async (host: string): Promise<Program> => {
     const ports = ['--listen', `${host}:${port}`, '--metrics-listen', `${host}:${metrics}`]
