@@ -52,6 +52,14 @@ const checks: Record<string, (opened: ReturnType<typeof open>) => Promise<void>>
     await Promise.all([queue.addAll(jobsOf(5)), cluster.run(2000)])
     expect(await queue.counts()).toEqual({ ...none, running: 3, waiting: 2 })
   },
+  async 'worker.close'({ cluster, eve, queue }) {
+    const stop = new AbortController()
+    const worker = queue.work(() => eve.sleep(10_000), { signal: stop.signal, grace: '20s' })
+    await Promise.all([queue.addAll(jobsOf(2)), cluster.run(2000)])
+    stop.abort()
+    await Promise.all([worker, cluster.run(20_000)])
+    expect(await queue.counts()).toEqual({ ...none, done: 1, waiting: 1 })
+  },
   async attempts({ cluster, queue }) {
     void queue.work(() => Promise.reject('down'))
     const [{ id }, fromMs] = [await queue.add(1), cluster.nowMs]
