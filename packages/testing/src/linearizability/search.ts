@@ -189,21 +189,30 @@ export class Search<State, Input, Output> implements SearchFindings<State, Input
 
   /**
    * Whether this unanswered operation has the earliest deadline among the interchangeable ones that
-   * could take effect now. Only that one is tried: no other can allow more orders.
+   * could take effect now. Only that one is tried: no other can allow more orders. One whose later
+   * call would pass the deadline of a third operation is not interchangeable.
    */
   #isFirstAmongEquivalent(operation: number): boolean {
     const { previousEquivalent, deadlines } = this.#sortedOperations
     const barrier = this.#events.position(this.#firstReturn)
+    const expired = this.#expiredAfter(operation)
     let earlier = previousEquivalent[operation] as number
     while (earlier >= 0) {
       const { callPosition, returnPosition } = this.#operation(earlier)
       const isPossible = callPosition < barrier && returnPosition >= this.#latestCall
-      if (isPossible && !this.#linearized.has(earlier)) return false
+      const isAsGood = isPossible && this.#expiredAfter(earlier) <= expired
+      if (isAsGood && !this.#linearized.has(earlier)) return false
       // Without deadlines, interchangeable operations are used in call order: one check suffices.
       if (deadlines.length === 0) return true
       earlier = previousEquivalent[earlier] as number
     }
     return true
+  }
+
+  /** Returns how many deadlines will have passed if this operation comes next. */
+  #expiredAfter(operation: number): number {
+    const { callPosition } = this.#operation(operation)
+    return this.#sortedOperations.expiredBefore(Math.max(this.#latestCall, callPosition))
   }
 
   #tryOperation(operation: number): void {
@@ -213,7 +222,7 @@ export class Search<State, Input, Output> implements SearchFindings<State, Input
     if (next === undefined) return
     const nextState = this.#states.numberOf(next)
     const latestCall = Math.max(this.#latestCall, callPosition)
-    const expired = this.#sortedOperations.expiredBefore(latestCall)
+    const expired = this.#expiredAfter(operation)
     const isUnchanged = nextState === this.#state
     if (this.#phase === unansweredPhase && isUnchanged) return
     if (this.#phase === readsPhase) {

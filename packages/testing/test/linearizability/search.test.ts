@@ -5,6 +5,7 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import {
+  type CasRegisterInput,
   casRegisterModel,
   commandLogModel,
   type History,
@@ -72,12 +73,12 @@ function findsLinearizations<State, Input, Output>(
 const write = (value: number | null): RegisterInput => ({ kind: 'write', key: '', value })
 const readOf = { kind: 'read', key: '' } as const
 const done = { kind: 'done' } as const
-const span = (
-  input: RegisterInput,
+const span = <Input>(
+  input: Input,
   output: RegisterOutput,
   callTime: number,
   returnTime: number,
-): Interval<RegisterInput, RegisterOutput> => {
+): Interval<Input, RegisterOutput> => {
   return { process: `${callTime}`, input, output, callTime, returnTime }
 }
 
@@ -92,6 +93,20 @@ test('a read that fits at once may have to wait for a write that cannot', () => 
     one.id === 0 ? { ...one, output: undefined } : one,
   )
   expect(new Search(registerModel, partlyAnswered, { bytesLeft: 1e9 }).run(1e6)).toBe('ok')
+})
+
+test('of two equal writes, the later one may come too late for another operation', () => {
+  const { operations } = historyFromIntervals<CasRegisterInput, RegisterOutput>([
+    span(write(1), done, 0, 2),
+    span(write(0), done, 1, 20),
+    span({ kind: 'cas', key: '', from: 0, to: null }, done, 4, 5),
+    span(readOf, { kind: 'value', value: null }, 6, 9),
+    span(write(0), done, 7, 8),
+  ])
+  const partlyAnswered = operations.map((one) =>
+    one.id === 0 || one.id === 3 ? one : { ...one, output: undefined },
+  )
+  expect(new Search(casRegisterModel, partlyAnswered, { bytesLeft: 1e9 }).run(1e6)).toBe('ok')
 })
 
 test('unanswered operations are sorted by the time when they expire', () => {
