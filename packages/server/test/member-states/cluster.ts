@@ -166,8 +166,10 @@ export class Cluster {
     await waitFor('c has caught up', () => statusOf('c').lastApplied === statusOf('a').lastLogIndex)
   }
 
+  /** The call gives up if its login takes a second, as hashing a password can on a busy host. */
   async takeSnapshot(id: string): Promise<void> {
-    await this.admin((admin) => admin.takeSnapshot(this.addresses[id] ?? '', { timeoutMs }))
+    const take = (admin: Admin) => admin.takeSnapshot(this.addresses[id] ?? '', { timeoutMs })
+    await waitFor(`${id} has taken a snapshot`, () => this.admin(take))
   }
 
   async admin<Result>(act: (admin: Admin) => Promise<Result>): Promise<Result> {
