@@ -59,6 +59,8 @@ export class ThreadService extends RealService {
     // With space that it frees later, the member could catch up, and serve all calls again.
     this.#refill = setInterval(() => this.#disks.get(id)?.fill(id), 10)
     onTestFinished(() => clearInterval(this.#refill))
+    // The member could answer queries from its own database as long as that lacks no write.
+    await writer.machines.db.run("INSERT INTO notes VALUES ('')")
   }
 
   /** Fills a disk that every commit needs, and each space that its member frees. */
