@@ -183,7 +183,9 @@ async function clusterIn(place: string, size: number, isLazy: boolean) {
     const close = async () => void (await Promise.all(members.map((one) => one.close())))
     onTestFinished(close)
     const totals = () => Promise.all(members.map((one) => one.total()))
-    return { members, first: members[0] as Member, reactions, totals, close }
+    // While a member replays its log, another one answers its stale queries.
+    const replayed = () => Promise.all(members.map((one) => one.ready()))
+    return { members, first: members[0] as Member, reactions, totals, replayed, close }
   }
   const isAgreed = async (id: string, index: number): Promise<boolean> => {
     const state = await storages.get(id)?.get('state')
@@ -230,6 +232,7 @@ test.each([
   if (expected !== 'stops') {
     const factor = program.startsWith('a changed rule') ? 2 : 1
     expect(await changed.totals()).toEqual(ids.map(() => factor * total))
+    await changed.replayed()
     expect(changed.reactions).toEqual(ids.map(() => expected))
     return
   }
@@ -240,6 +243,7 @@ test.each([
   expect((await reads).map(({ status }) => status)).toEqual(ids.map(() => 'rejected'))
   const previous = await start(before)
   expect(await previous.totals()).toEqual(ids.map(() => total))
+  await previous.replayed()
   expect(previous.reactions).toEqual(ids.map(() => 'serves'))
 })
 
