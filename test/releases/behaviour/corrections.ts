@@ -14,4 +14,4 @@ interface Correction {
 export const corrections: Readonly<Record<string, Correction>> = {}
 
 /** Fields that the results of calls have gained. The comparison leaves them out. */
-export const addedFields: readonly string[] = ['addedAt', 'startedAt', 'stack']
+export const addedFields: readonly string[] = []
