@@ -18,7 +18,7 @@ import { memberText } from './type-text.ts'
 
 const opening = `This page lists the functions of the package, and the methods of the objects that
 they return. Other pages have the [fields of results and of the status](types.md), the
-[settings](settings.md), the [errors](errors.md) and [the Raft core](core.md). Deprecated names,
+[settings](settings.md), the [errors](errors.md) and [the Raft core](core.md).
 \`kontiki/sim\` and \`kontiki/linearizability\` are only in the [HTML reference](#html-reference).
 
 \`kontiki/client\` has the same exports as \`kontiki\`, without those that run a server. An object

@@ -44,16 +44,13 @@ function withoutExample(program: ts.Program, entry: string): string[] {
   const source = program.getSourceFile(join(root, entry))
   const module = source === undefined ? undefined : checker.getSymbolAtLocation(source)
   if (module === undefined) throw new Error(`${entry} exports nothing`)
-  const present = checker.getExportsOfModule(module).filter(({ declarations = [] }) => {
-    return !declarations.some((one) => one.getSourceFile().fileName.includes('/deprecated/'))
-  })
-  const exported = present.map((symbol) => {
+  const exported = checker.getExportsOfModule(module).map((symbol) => {
     return symbol.flags & ts.SymbolFlags.Alias ? checker.getAliasedSymbol(symbol) : symbol
   })
   return exported
     .filter(({ flags }) => (flags & ts.SymbolFlags.Function) !== 0)
     .filter((symbol) => {
-      return !symbol.getJsDocTags().some(({ name }) => /^(example|internal|deprecated)$/.test(name))
+      return !symbol.getJsDocTags().some(({ name }) => /^(example|internal)$/.test(name))
     })
     .map(({ name }) => `${entry}: ${name}`)
 }

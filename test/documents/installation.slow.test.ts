@@ -90,7 +90,7 @@ test.each(ways.filter(([name, source]) => source === 'packed files' || fromGit.i
     expect(existsSync(join(project, 'node_modules/kontiki/packages/kontiki/src'))).toBe(false)
     await runQuickStart(project)
     await runDemo(project)
-    for (const name of ['raftserver', 'raftclient', 'kontiki-etcd', 'kontiki-testing']) {
+    for (const name of ['raftserver', 'raftclient', 'kontiki-etcd']) {
       expect(await run(project, join(project, 'node_modules/.bin', name), '--help')).toContain(name)
     }
     if (source === 'packed files') {
@@ -98,7 +98,7 @@ test.each(ways.filter(([name, source]) => source === 'packed files' || fromGit.i
         project,
         process.execPath,
         '--eval',
-        "require('@kontiki/testing'), require('@kontiki/grpc')",
+        "require('kontiki/testing'), require('@kontiki/grpc')",
       )
     }
   },

@@ -31,13 +31,7 @@ import { withoutTypes } from './without-types.ts'
 
 const run = promisify(execFile)
 
-const published = [
-  'kontiki',
-  '@kontiki/grpc',
-  '@kontiki/server',
-  '@kontiki/sqlite',
-  '@kontiki/testing',
-]
+const published = ['kontiki', '@kontiki/grpc']
 
 let folder: string
 let modules: string
@@ -221,25 +215,12 @@ async function evaluate(code: string): Promise<string> {
   return (await run(process.execPath, args, { cwd: join(folder, 'user') })).stdout
 }
 
-test('the former packages have the same classes, and the same .proto files', async () => {
+test('import and require of @kontiki/grpc give the same classes', async () => {
   const code = `
-    for (const path of ['', '/sim', '/linearizability']) {
-      const former = await import('@kontiki/testing' + path)
-      const current = Object.entries(await import('kontiki' + (path || '/testing')))
-      console.log(current.every(([name, value]) => former[name] === value))
-    }
-    const [library, testing] = [await import('kontiki'), await import('@kontiki/testing')]
-    console.log(library.OptionError === testing.OptionError)
-    const [sqlite, alias] = [await import('kontiki/sqlite'), await import('@kontiki/sqlite')]
-    console.log(sqlite.SqlError === alias.SqlError)
     const require = (await import('node:module')).createRequire(import.meta.url)
-    for (const name of ['grpc', 'sqlite', 'testing', 'testing/sim', 'testing/linearizability']) {
-      const imported = Object.entries(await import('@kontiki/' + name))
-      console.log(imported.every(([key, value]) => require('@kontiki/' + name)[key] === value))
-    }`
-  expect(await evaluate(code)).toBe('true\n'.repeat(10))
-  const protos = readdirSync(join(root, 'packages/server/proto'))
-  expect(readdirSync(join(modules, '@kontiki/server/proto'))).toEqual(protos)
+    const imported = Object.entries(await import('@kontiki/grpc'))
+    console.log(imported.every(([key, value]) => require('@kontiki/grpc')[key] === value))`
+  expect(await evaluate(code)).toBe('true\n')
 })
 
 test('kontiki/console serves its page and its answers', async () => {
@@ -288,7 +269,7 @@ test('the program has the commands of a clone, and the files that they name', as
   expect([...named].filter((path) => !existsSync(join(home, path)))).toEqual([])
   expect(await help(home, 'serve')).toMatch(/The documents are in .*node_modules.kontiki.\n$/)
   const sim = ['sim', '--seeds', '1', '--minutes', '0.05']
-  const program = join(home, manifest('kontiki').bin?.['kontiki-testing'] ?? '')
+  const program = join(home, 'bin/kontiki.js')
   expect((await run(process.execPath, [program, ...sim])).stdout).toMatch(/passed\n$/)
 })
 
@@ -399,11 +380,10 @@ import {
 import { connectStore, openClient } from 'kontiki/client'
 import { serveConsole } from 'kontiki/console'
 import { Raft } from 'kontiki/raft'
-import { runSeed } from '@kontiki/testing/sim'
+import { runSeed } from 'kontiki/sim'
 import { openCluster } from 'kontiki/testing'
-import 'kontiki/sim'
-import '@kontiki/sqlite'
-import '@kontiki/testing/linearizability'
+import 'kontiki/sqlite'
+import 'kontiki/linearizability'
 import { GrpcError, openGrpcServer, Status } from '@kontiki/grpc'
 
 type Command = { add: number }
@@ -490,7 +470,7 @@ import {
   TransportError, bytesCodecs, openServer,
 } from 'kontiki'
 import { openClient } from 'kontiki/client'
-import { openCluster } from '@kontiki/testing'
+import { openCluster } from 'kontiki/testing'
 
 type Command = { add: number }
 const rest = { query: () => 0, snapshot: () => [], restore: () => {} }

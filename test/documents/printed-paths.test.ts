@@ -23,12 +23,10 @@ docs/internals/scenarios.md
 docs/internals/simulation.md
 docs/internals/snapshots.md
 docs/internals/storage-format.md
-docs/internals/torture.md
 docs/operations/access.md
 docs/operations/data-directories.md
 docs/operations/membership.md
 docs/operations/monitoring.md
-docs/operations/runbook.md
 docs/operations/tls.md
 docs/operations/tls.md#close-an-open-cluster
 docs/operations/tls.md#replace-a-weak-secret
@@ -36,7 +34,6 @@ docs/operations/troubleshooting.md#move-to-openstore
 docs/operations/upgrades.md
 docs/reference/command-line.md
 docs/reference/etcd.md
-docs/reference/identity.md
 docs/reference/limits.md
 docs/reference/monitoring.md
 docs/reference/sqlite.md`

@@ -19,7 +19,7 @@ export interface Place {
 
 /** The data of one program. Files are in base64, so that one file of git has them all. */
 export interface Recording {
-  readonly program: Program
+  readonly program: Program | 'keyValueMachine'
   /** The files of each server, by their names. */
   readonly directories: Readonly<Record<string, Readonly<Record<string, string>>>>
   /** What the release has read from the data. */
@@ -41,57 +41,6 @@ export async function keysOf(store: Current.Store<Uint8Array>): Promise<KeyRow[]
     rows.push([one.key, hashOf(one.value), one.version, one.createRevision, one.modRevision])
   }
   return rows.sort(([a], [b]) => (a < b ? -1 : 1))
-}
-
-async function keyValueMachine(kontiki: Kontiki, place: Place) {
-  // biome-ignore lint/suspicious/noExplicitAny: the types are those of the first release.
-  const { keyValueMachine, KeyValueStore } = kontiki as any
-  const stateMachine: Current.StateMachine = keyValueMachine()
-  const server = await kontiki.openServer({ ...place, stateMachine, codecs: kontiki.bytesCodecs })
-  const store = new KeyValueStore(server)
-  const write = async (round: number): Promise<void> => {
-    const { revision } = await store.put('lock', `holder ${round}`)
-    const calls = [
-      ['put', 'lock', 'kept', { expectedModificationIndex: revision.modificationIndex }],
-      ['put', 'lock', 'stale', { expectedModificationIndex: revision.modificationIndex }],
-      ['put', `größe ${round}`, Uint8Array.of(0, 255, round), { expectedVersion: 0 }],
-      ['put', `größe ${round}`, 'again', { expectedVersion: 0 }],
-      // UTF-8 and UTF-16 order these two differently.
-      ['put', '\uff01', ''],
-      ['put', '😀', '{"json":true}'],
-      // These bytes are also a valid command of the store.
-      ['put', 'config/colors', 'x'.repeat(86)],
-      ['compareAndSet', 'color', null, 'green'],
-      ['compareAndSet', 'color', 'green', 'blue'],
-      ['increment', 'count', -3],
-      ['increment', 'count', -Number.MAX_SAFE_INTEGER],
-      ['increment', 'color', 1],
-      ['append', 'list', `${round},`],
-      ['put', '', 'no key'],
-      ['put', 'k'.repeat(1025), 'long key'],
-      ['delete', 'count', { expectedVersion: 99 }],
-      ['delete', 'missing'],
-      ['delete', 'returns'],
-      ['put', 'returns', 'new'],
-      ['put', 'gone', 'soon'],
-      ['delete', 'gone', { expectedVersion: 1 }],
-    ]
-    const tooLarge = ['put', 'append'].map((name) => [name, 'list', new Uint8Array(512_001)])
-    for (const [name, ...inputs] of round === 0 ? [...tooLarge, ...calls] : calls) {
-      await store[name as string](...inputs).catch((error: Error) => {
-        if (error.name !== 'KeyValueError') throw error
-      })
-    }
-    await server.propose(Buffer.from('no command'))
-  }
-  const read = async (): Promise<KeyRow[]> => {
-    const rows: KeyRow[] = []
-    for await (const one of store.entries()) {
-      rows.push([one.key, hashOf(one.value), one.version, one.createIndex, one.modificationIndex])
-    }
-    return rows
-  }
-  return { server, write, read, put: (key: string): Promise<unknown> => store.put(key, '') }
 }
 
 async function openStore(kontiki: Kontiki, place: Place) {
@@ -140,6 +89,6 @@ async function defineMachine(kontiki: Kontiki, place: Place) {
   return { server, write, read: () => server.queries.all() }
 }
 
-export const programs = { keyValueMachine, openStore, openServer, defineMachine }
+export const programs = { openStore, openServer, defineMachine }
 
 export type Program = keyof typeof programs

@@ -11,7 +11,7 @@ import { createRequire } from 'node:module'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { gzipSync } from 'node:zlib'
-import { freePorts, waitFor } from '@kontiki/testing/internal/process'
+import { freePorts } from '@kontiki/testing/internal/process'
 import { type Kontiki, type Place, type Program, programs, type Recording } from './programs.ts'
 
 const [project = '', file = ''] = process.argv.slice(2)
@@ -35,14 +35,8 @@ function directoriesOf(places: readonly Place[]): Recording['directories'] {
   return Object.fromEntries(places.map((one) => [one.id, Object.fromEntries(filesIn(one.dataDir))]))
 }
 
-async function takeSnapshot({ id, servers }: Place): Promise<void> {
+async function backupOf({ servers }: Place): Promise<string> {
   await using admin = kontiki.openAdmin({ servers })
-  await admin.takeSnapshot(servers[id] as string)
-}
-
-async function backupOf({ servers }: Place): Promise<string | undefined> {
-  await using admin = kontiki.openAdmin({ servers })
-  if (!('backup' in admin)) return undefined
   const parts: Uint8Array[] = []
   for await (const part of admin.backup()) parts.push(part)
   return Buffer.concat(parts).toString('base64')
@@ -53,7 +47,6 @@ async function recordOne(program: Program, withSnapshot: boolean): Promise<Recor
   const running = await programs[program](kontiki, place)
   await running.write(0)
   const backup = withSnapshot ? await backupOf(place) : undefined
-  if (withSnapshot && backup === undefined) await takeSnapshot(place)
   const saved = backup && { backup: { file: backup, contents: await running.read() } }
   await running.write(1)
   const contents = await running.read()
@@ -61,40 +54,10 @@ async function recordOne(program: Program, withSnapshot: boolean): Promise<Recor
   return { program, directories: directoriesOf([place]), contents, ...saved }
 }
 
-/**
- * Records three servers with different data. a has only a log, which ends with a command that is
- * not committed. b has a late snapshot. c has an early one, and lacks committed entries.
- */
-async function recordCluster(): Promise<Recording> {
-  const places = (await placesOf(['a', 'b', 'c'])) as [Place, Place, Place]
-  const open = (place: Place) => {
-    const electionMs = place.id === 'a' ? 1500 : 30_000
-    const raft = { electionTimeoutMinMs: electionMs, electionTimeoutMaxMs: 2 * electionMs }
-    return programs.keyValueMachine(kontiki, { ...place, raft })
-  }
-  const [a, b, c] = await Promise.all([open(places[0]), open(places[1]), open(places[2])])
-  await a.write(0)
-  await takeSnapshot(places[2])
-  await a.write(1)
-  await c.server.close()
-  await a.write(2)
-  await takeSnapshot(places[1])
-  await a.write(3)
-  const contents = await a.read()
-  await b.server.close()
-  const { lastLogIndex } = a.server.status()
-  a.put('uncommitted').catch(() => {})
-  await waitFor('the entry is durable', () => a.server.status().durableIndex > lastLogIndex)
-  await a.server.close()
-  return { program: 'keyValueMachine', directories: directoriesOf(places), contents }
-}
-
 const recordings: Record<string, Recording> = {}
 for (const program of Object.keys(programs) as Program[]) {
-  if (!(program in kontiki)) continue
   recordings[`${program}, log only`] = await recordOne(program, false)
   recordings[`${program}, snapshot and log`] = await recordOne(program, true)
 }
-if ('keyValueMachine' in kontiki) recordings['three servers'] = await recordCluster()
 writeFileSync(file, gzipSync(JSON.stringify(recordings), { level: 9 }))
 rmSync(folder, { recursive: true })

@@ -1,11 +1,11 @@
 /** Packing and publishing, in a small repository with the real scripts. */
 import { execFileSync } from 'node:child_process'
-import { cpSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { withoutTypes } from '../documents/without-types.ts'
-import { readText, root } from '../tidy/tree.ts'
+import { readText } from '../tidy/tree.ts'
 
 test('a publication has the tracked and the built files, but none that an example has left', () => {
   const cwd = mkdtempSync(join(tmpdir(), 'kontiki-publish-'))
@@ -25,9 +25,6 @@ test('a publication has the tracked and the built files, but none that an exampl
   for (const path of ['LICENSE', 'examples/lock.mjs']) write(path)
   run('git', 'init')
   run('git', 'add', '.')
-  for (const path of ['server/alias', 'server/proto', 'sqlite/alias', 'testing/alias']) {
-    cpSync(join(root, 'packages', path), join(cwd, 'packages', path), { recursive: true })
-  }
   const strays = ['examples/service/.env', 'examples/replica/dist/a.js', 'deploy/certs/a.key']
   for (const path of ['bin/dist/kontiki.js', ...strays]) write(path)
 

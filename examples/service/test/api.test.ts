@@ -74,15 +74,6 @@ test('an event between two connections is not lost', { timeout: 60_000 }, async 
   assert.equal(await readUntil(joe.cookies, /data: (.*)/, lastId), '{"id":"1","status":"placed"}')
 })
 
-test("a browser resumes after an id of the shop's previous version", async () => {
-  const kim = await logIn('kim')
-  const lastId = String((await store.put('events/orders/kim', 'seen')).revision)
-  await store.put('events/orders/kim', 'missed')
-  await kim('PUT', '/orders/1', tea)
-  assert.equal(await readUntil(kim.cookies, /data: "(.*)"/, lastId), 'missed')
-  assert.equal(await readUntil(kim.cookies, /"status":"(\w+)"/, lastId), 'placed')
-})
-
 test('an id of another cluster resets the page', async () => {
   const { cookies } = await logIn('joe')
   assert.equal(await readUntil(cookies, /event: (.*)/, '1000000'), 'reset')

@@ -27,6 +27,6 @@ export async function api(app: FastifyInstance, { store, orders, config }: Optio
   app.addHook('onRequest', rateLimit(store, config.requestsPerMinute))
 
   app.register(orderRoutes, { orders })
-  app.register(eventStream, { store, orders })
+  app.register(eventStream, { orders })
   app.get('/trending', () => store.machines.trending.queries.items())
 }

@@ -15,10 +15,10 @@ import {
 import type { LogIndex } from '../raft/index.ts'
 
 /** The longest key, in bytes of UTF-8. */
-export const keyBytesMax = 1024
+const keyBytesMax = 1024
 
 /** The longest value, in bytes. */
-export const valueBytesMax: number = 500 * 1024
+const valueBytesMax = 500 * 1024
 
 /** The version of a key, and the log indexes of its creation and its last change. */
 export interface KvRevision {

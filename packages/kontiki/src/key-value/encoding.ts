@@ -15,7 +15,7 @@ import {
   kvErrorCodes,
 } from './commands.ts'
 
-export const kvCommandCodes = {
+const kvCommandCodes = {
   put: 1,
   delete: 2,
   compareAndSet: 3,
@@ -23,7 +23,7 @@ export const kvCommandCodes = {
   append: 5,
 } as const
 
-export const kvResultCodes = {
+const kvResultCodes = {
   error: 0,
   changed: 1,
   incremented: 2,
@@ -105,7 +105,7 @@ function writeRevision(writer: ByteWriter, revision: KvRevision): void {
   writer.number(revision.version).number(revision.createIndex).number(revision.modificationIndex)
 }
 
-export function readKvRevision(reader: ByteReader): KvRevision {
+function readKvRevision(reader: ByteReader): KvRevision {
   return {
     version: reader.number(),
     createIndex: reader.number(),
@@ -113,12 +113,12 @@ export function readKvRevision(reader: ByteReader): KvRevision {
   }
 }
 
-export function writeKvEntry(writer: ByteWriter, entry: KvEntry): void {
+function writeKvEntry(writer: ByteWriter, entry: KvEntry): void {
   writeRevision(writer.text(entry.key).bytes(entry.value), entry)
 }
 
 /** Reads a key with its value and revision. The value shares memory with the input. */
-export function readKvEntry(reader: ByteReader): KvEntry {
+function readKvEntry(reader: ByteReader): KvEntry {
   return { key: reader.text(), value: reader.bytes(), ...readKvRevision(reader) }
 }
 

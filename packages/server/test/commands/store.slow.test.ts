@@ -84,35 +84,30 @@ describe('a store of three', () => {
     expect(again.stderr).toMatch(/^kontiki kv: conflict: lock has version 1 index \d+; nothing .*/)
     expect((await kv(store, 'cas', 'lock', 'eve', 'bob')).status).toBe(3)
     expect((await kv(store, 'cas', 'lock', 'ada', 'bob')).status).toBe(0)
-    const { modificationIndex } = JSON.parse((await kv(store, 'get', 'lock', '--json')).stdout)
-    const index = String(modificationIndex)
-    expect((await kv(store, 'delete', 'lock', '--expect-index', '1')).status).toBe(3)
+    const { modRevision } = JSON.parse((await kv(store, 'get', 'lock', '--json')).stdout)
+    const index = String(modRevision)
+    expect((await kv(store, 'delete', 'lock', '--expect-revision', '1')).status).toBe(3)
     expect((await kv(store, 'get', 'lock')).stdout).toBe('bob\n')
-    expect(await kv(store, 'delete', 'lock', '--expect-index', index)).toMatchObject(
+    expect(await kv(store, 'delete', 'lock', '--expect-revision', index)).toMatchObject(
       done('deleted\n'),
     )
     expect((await kv(store, 'delete', 'lock')).status).toBe(3)
   })
 
-  test('calls a revision a revision, and keeps the former names', async () => {
+  test('takes and reports revisions', async () => {
     const json = async (...args: string[]) =>
       JSON.parse((await kv(store, ...args, '--json')).stdout)
     const first = (await json('put', 'rev', 'a')).modRevision
     expect(await json('put', 'rev', 'b', '--expect-revision', String(first))).toEqual({
       ...{ kind: 'changed', key: 'rev', version: 2, createRevision: first, modRevision: first + 1 },
-      ...{ createIndex: first, modificationIndex: first + 1 },
     })
     expect((await kv(store, 'delete', 'rev', '--expect-revision', String(first))).status).toBe(3)
-    const conditions = [
-      { key: 'rev', modRevision: first + 1 },
-      { key: 'rev', index: first + 1 },
-    ]
+    const conditions = [{ key: 'rev', modRevision: first + 1 }]
     const removal = JSON.stringify({ if: conditions, do: [{ delete: 'rev' }] })
     const last = first + 2
     expect(await json('txn', removal)).toMatchObject({
       succeeded: true,
       revision: last,
-      index: last,
     })
     const watch = store.workplace.start(
       ['kv', 'watch', 'rev', '--json', '--from-revision', String(last)],
@@ -120,7 +115,7 @@ describe('a store of three', () => {
     )
     await waitFor('the deletion', () => watch.stdout.endsWith('\n'))
     await watch.kill()
-    expect(JSON.parse(watch.stdout)).toMatchObject({ modRevision: last, modificationIndex: last })
+    expect(JSON.parse(watch.stdout)).toMatchObject({ modRevision: last })
   })
 
   test('prints the word revision on a terminal', async () => {
@@ -217,9 +212,9 @@ describe('a store of three', () => {
 
   test('reports changes until it is interrupted', async () => {
     await kv(store, 'put', 'w/1', 'old')
-    const { modificationIndex } = JSON.parse((await kv(store, 'get', 'w/1', '--json')).stdout)
+    const { modRevision } = JSON.parse((await kv(store, 'get', 'w/1', '--json')).stdout)
     const watch = store.workplace.start(
-      ['kv', 'watch', 'w/', '--prefix', '--from-index', String(modificationIndex)],
+      ['kv', 'watch', 'w/', '--prefix', '--from-revision', String(modRevision)],
       { KONTIKI_SERVERS: store.list },
     )
     await waitFor('the first change', () => watch.stdout === 'put\tw/1\told\n')
@@ -321,13 +316,16 @@ describe('a store of three', () => {
     [['get'], 2, /^kontiki: missing required argument 'key'\nkontiki: see kontiki kv --help\n$/],
     [['put', 'k'], 2, /^kontiki: missing required argument 'value'\n.*\n$/],
     [['put', 'k', 'v', '--expect-version', 'x'], 2, /whole number from 0 to \d+\.\n.*\n$/],
-    [['put', 'k', 'v', '--expect-version', '1', '--expect-index', '1'], 2, /cannot be used with/],
+    [
+      ['put', 'k', 'v', '--expect-version', '1', '--expect-revision', '1'],
+      2,
+      /cannot be used with/,
+    ],
     [
       ['cas', 'k', '-', '-'],
       2,
       /^kontiki: only the new value can be read from standard input\n.*\n$/,
     ],
-    [['put', 'k', 'v', '--expect-revision', '1', '--expect-index', '2'], 2, /cannot be used with/],
     [['delete', 'k', '--prefix', '--expect-revision', '1'], 2, /cannot be used with/],
     [['delete', 'k', '--allow-empty'], 2, /--allow-empty needs --prefix/],
     [['delete', 'key', 'space', '--prefix'], 2, /too many arguments/],

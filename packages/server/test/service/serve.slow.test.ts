@@ -197,7 +197,6 @@ describe('bad input is one line and status 1:', () => {
       const environment = {
         KONTIKI_BOOTSTRAP: no,
         KONTIKI_JOIN: no,
-        KONTIKI_REBUILD_FROM_PEERS: no,
       }
       const { status, stderr } = await store.run(args, '', environment)
       expect(stderr).toMatch(/^\S+Z error --bootstrap or --join must .*\n$/)
@@ -233,7 +232,7 @@ describe('wrong usage is status 2:', () => {
     expect(mixed.status).toBe(2)
   })
 
-  test.each(['KONTIKI_BOOTSTRAP', 'KONTIKI_JOIN', 'KONTIKI_REBUILD_FROM_PEERS'])(
+  test.each(['KONTIKI_BOOTSTRAP', 'KONTIKI_JOIN'])(
     '%s with another value than yes or no',
     async (variable) => {
       const args = store.serveArguments('a').filter((arg) => arg !== '--bootstrap')

@@ -1,6 +1,6 @@
 /**
  * Checks the incarnations of a message's sender and receiver, as real connections do
- * (docs/reference/identity.md). Every message carries the incarnation of its sender's data, the
+ * (docs/operations/membership.md). Every message carries the incarnation of its sender's data, the
  * sender's view of the configuration, and the incarnation expected of the receiver. Messages from
  * and to an emptied server are rejected until it has been added again.
  */
