@@ -22,15 +22,36 @@ export class OptionError extends KontikiError<'INVALID_OPTION'> {
  * no effect. Options that are undefined count as omitted.
  */
 export function checkNames(what: string, given: unknown, known: readonly string[]): void {
-  if (typeof given !== 'object' || given === null || Array.isArray(given)) {
+  if (!isOptionsObject(given)) {
     throw new OptionError(what, `must be an object; it is ${shown(given)}`)
   }
-  for (const [name, value] of Object.entries(given)) {
-    if (value === undefined || known.includes(name)) continue
+  for (const name of Object.keys(given)) {
+    if (known.includes(name) || given[name] === undefined) continue
     const nearest = nearestName(name, known)
     const advice = nearest === null ? '' : `; the nearest is ${nearest}`
     throw new OptionError(name, `is no option of ${what}, which are ${known.join(', ')}${advice}`)
   }
+}
+
+/** Returns the settings of a call. Throws if they are no object, or have an unknown option. */
+export function knownOptions<Settings extends object>(
+  what: string,
+  given: Settings,
+  known: readonly (keyof NoInfer<Settings> & string)[],
+): Settings {
+  if (given === null) return {} as Settings
+  if (!isOptionsObject(given)) {
+    const rule = `must be an object with some of ${known.join(', ')}`
+    throw new OptionError('settings', `of ${what} ${rule}; they are ${shown(given)}`)
+  }
+  checkNames(what, given, known)
+  return given
+}
+
+/** A date, a signal or a promise has no option names, so it would count as no settings. */
+function isOptionsObject(given: unknown): given is Record<string, unknown> {
+  const tag = Object.prototype.toString.call(given)
+  return tag === '[object Object]' || tag === '[object Module]'
 }
 
 /** Returns a copy without the options that are undefined, which would override their defaults. */

@@ -5,7 +5,7 @@
  */
 
 import { copyError } from '../base/errors.ts'
-import { checkNames, checkSwitch, OptionError, plainText, shown } from '../base/options.ts'
+import { checkSwitch, knownOptions, OptionError, plainText, shown } from '../base/options.ts'
 import {
   type CallOptions,
   type Cancel,
@@ -185,7 +185,7 @@ export class PortableOperations<Command, Query, Result, Answer> {
         })
         return
       }
-      const known = this.knownOptions('a command', settings, proposeOptions)
+      const known = knownOptions('a command', settings, proposeOptions)
       const { timeoutMs, signal, session = this.#defaultOptions.session } = known
       checkSwitch('session', session)
       if (timeoutMs !== undefined) checkTime('timeoutMs', timeoutMs)
@@ -213,7 +213,7 @@ export class PortableOperations<Command, Query, Result, Answer> {
         })
         return
       }
-      const known = this.knownOptions('a query', settings, queryOptions)
+      const known = knownOptions('a query', settings, queryOptions)
       const { timeoutMs, signal, consistency = 'linearizable' } = known
       if (timeoutMs !== undefined) checkTime('timeoutMs', timeoutMs)
       if (!consistencies.includes(consistency)) {
@@ -233,16 +233,6 @@ export class PortableOperations<Command, Query, Result, Answer> {
   /** Returns the decoder for the response of a call that is starting. */
   protected decoderOf<T>(codec: Codec<T>): Pick<Codec<T>, 'decode'> {
     return codec
-  }
-
-  /** Returns the settings of a call. Throws an {@link OptionError} for an unknown name. */
-  protected knownOptions<Settings extends object>(
-    what: string,
-    given: Settings,
-    known: readonly (keyof Settings & string)[],
-  ): Settings {
-    checkNames(what, given, known)
-    return given
   }
 }
 

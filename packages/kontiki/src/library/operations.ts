@@ -1,6 +1,5 @@
-/** `propose` and `query` on Node.js, which has async contexts and warnings of the process. */
+/** `propose` and `query` on Node.js, which has async contexts. */
 import { PortableOperations, userCodecs } from '../calls/index.ts'
-import { knownOptions } from '../settings/index.ts'
 import type { Codec } from '../state-machine/index.ts'
 import { BoundDecoder } from './async-context.ts'
 
@@ -39,14 +38,5 @@ export class Operations<Command, Query, Result, Answer> extends PortableOperatio
   /** Returns a decoder that runs in the async context of the current call. */
   protected override decoderOf<T>(codec: Codec<T>): Pick<Codec<T>, 'decode'> {
     return userCodecs.has(codec) ? new BoundDecoder(codec) : codec
-  }
-
-  /** Warns of unknown option names, and ignores those options. */
-  protected override knownOptions<Settings extends object>(
-    what: string,
-    given: Settings,
-    known: readonly (keyof Settings & string)[],
-  ): Settings {
-    return knownOptions(what, given, known)
   }
 }

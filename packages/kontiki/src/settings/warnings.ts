@@ -1,8 +1,9 @@
 /** Process warnings about mistakes that must not stop a running program. */
 import { inspect } from 'node:util'
 import { onFailedAssertion } from '../base/assert.ts'
-import { nearestName } from '../base/options.ts'
 import { printable } from '../base/printable.ts'
+
+export { knownOptions } from '../base/options.ts'
 
 /** The number of warnings that are remembered. Beyond it, earlier warnings can be repeated. */
 const rememberedWarningsMax = 1000
@@ -34,37 +35,6 @@ export function quoted(value: unknown): string {
 /** Warns that a setting has no effect. */
 export function warnOfIgnored(text: string): void {
   warnOnce('KONTIKI_IGNORED_OPTION', text)
-}
-
-/**
- * Returns a call's settings without unknown options, and warns about each of them. Unknown options
- * are not errors, because programs often pass objects with further properties.
- */
-export function knownOptions<Settings extends object>(
-  what: string,
-  given: Settings,
-  known: readonly (keyof NoInfer<Settings> & string)[],
-): Settings {
-  if (typeof given !== 'object' || given === null) {
-    warnOfIgnored(`${what} ignores ${quoted(given)}: its settings must be an object`)
-    return {} as Settings
-  }
-  if (given instanceof AbortSignal) {
-    warnOfIgnored(`${what} ignores a signal in place of its settings: pass { signal }`)
-    return {} as Settings
-  }
-  let hasUnknown = false
-  for (const name of Object.keys(given) as (keyof Settings & string)[]) {
-    if (known.includes(name) || given[name] === undefined) continue
-    hasUnknown = true
-    warnOfIgnored(`${what} ignores the unknown option ${quoted(name)}; ${adviceFor(name, known)}`)
-  }
-  return hasUnknown ? (pick(given, known) as Settings) : given
-}
-
-function adviceFor(name: string, known: readonly string[]): string {
-  const nearest = nearestName(name, known)
-  return nearest === null ? `its options are ${known.join(', ')}` : `the nearest is '${nearest}'`
 }
 
 /** Returns a copy with only the named options, and without those that are undefined. */

@@ -19,7 +19,6 @@ import {
   queryOptions,
   type ReadySettings,
   readyOptions,
-  warnOfIgnored,
   withAnySignal,
 } from '../library/index.ts'
 import type { Codec } from '../state-machine/index.ts'
@@ -29,6 +28,8 @@ import { ClusterProbe } from './cluster-probe.ts'
 import type { StoreConnection } from './connection/connection.ts'
 import type { Lease } from './connection/lease.ts'
 import { withRetry } from './connection/retry.ts'
+import { checkUnit } from './connection/durations.ts'
+import { OptionError } from '../base/options.ts'
 import { Keyspace, optional, transactionPartsOf } from './keys/keyspace.ts'
 import { Election, type LockHandle, type LockSettings, runLocked } from './locks/locks.ts'
 import { Queue, QueueContext } from './queues/queue.ts'
@@ -80,12 +81,13 @@ export class Store<Value = unknown> extends Keyspace<Value> {
    * ```
    */
   ready(settings: QuerySettings & ReadySettings = {}): Promise<void> {
-    const known = knownOptions('ready', settings, [...readyOptions, 'consistency'])
-    // Only a member waits for voters, in `MemberStore`.
-    return this.#prepare(pick(known, queryOptions))
+    return this.#prepare(settings)
   }
 
-  async #prepare(settings: QuerySettings): Promise<void> {
+  async #prepare(given: QuerySettings & ReadySettings): Promise<void> {
+    const known = knownOptions('ready', given, [...readyOptions, 'consistency'])
+    // Only a member waits for voters, in `MemberStore`.
+    const settings = pick(known, queryOptions)
     const deadline = Deadline.startLeniently(settings, this.#connection.runtime, Infinity)
     await this.#connection.ready(settings)
     if (settings.consistency === 'stale') return
@@ -140,8 +142,8 @@ export class Store<Value = unknown> extends Keyspace<Value> {
    * await store.put('workers/7', address, { lease })
    * ```
    */
-  lease(ttl: number | string, settings?: OperationSettings): Promise<Lease> {
-    return this.#connection.leases.open(ttl, optional('lease', settings, operationOptions))
+  async lease(ttl: number | string, settings?: OperationSettings): Promise<Lease> {
+    return await this.#connection.leases.open(ttl, optional('lease', settings, operationOptions))
   }
 
   /**
@@ -163,8 +165,7 @@ export class Store<Value = unknown> extends Keyspace<Value> {
     action: (lock: LockHandle) => Promise<Result> | Result,
     settings: LockSettings = {},
   ): Promise<Result> {
-    const known = knownOptions('lock', settings, ['ttl', 'signal', 'wait'])
-    return runLocked(this.#connection, name, action, known)
+    return runLocked(this.#connection, name, action, settings)
   }
 
   /**
@@ -179,8 +180,8 @@ export class Store<Value = unknown> extends Keyspace<Value> {
    */
   election(name: string): Election
   election(name: string, settings?: unknown): Election {
-    if (typeof settings === 'object') {
-      warnOfIgnored('election ignores its settings: pass them to run or campaign')
+    if (typeof settings === 'object' && settings !== null) {
+      throw new OptionError('election', 'takes no settings: pass them to run or campaign')
     }
     return new Election(this.#connection, name)
   }
@@ -213,6 +214,7 @@ export class Store<Value = unknown> extends Keyspace<Value> {
       'timeLimit',
     ])
     const { signal, onError } = known
+    checkUnit('interval', interval)
     const schedule = scheduleOf(interval, known.timeZone)
     checkFunction('task', task ?? null)
     checkSignal(signal)

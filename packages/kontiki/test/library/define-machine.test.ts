@@ -98,7 +98,7 @@ describe('defineMachine', () => {
     expect(() => defineMachine({ ...valid, snapshot: () => [] })).toThrow(/set together/)
   })
 
-  test('warns of options and functions that have no effect, and continues', async () => {
+  test('refuses unknown options, and warns of functions that have no effect', async () => {
     const warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => {})
     closing.push(() => warn.mockRestore())
     const servers = { a: `127.0.0.1:${(await freePorts(1))[0]}` }
@@ -106,15 +106,13 @@ describe('defineMachine', () => {
     closing.push(() => server.close())
     const tea = { item: 'tea', euros: 2 }
     await server.commands.price(tea, { timeoutMs: 30_000, session: true })
-    expect(await server.commands.price(tea, { timeout: 1 } as never)).toBe(1)
-    expect(await server.queries.price('tea', 'coffee' as never)).toBe(2)
+    await expect(server.commands.price(tea, { timeout: 1 } as never)).rejects.toThrow('timeoutMs')
+    await expect(server.queries.price('tea', 'coffee' as never)).rejects.toThrow('be an object')
     class Commands {
       clear(): void {}
     }
     defineMachine({ version: 1, state: () => 0, commands: new Commands() as never, queries: {} })
     expect(warn.mock.calls.map(([text]) => text)).toEqual([
-      "commands.price ignores the unknown option 'timeout'; the nearest is 'timeoutMs'",
-      "queries.price ignores 'coffee': its settings must be an object",
       "defineMachine ignores 'clear' of commands: it must be an own, enumerable property",
     ])
   })

@@ -57,36 +57,72 @@ test.each<[string, string, (store: MemberStore, settings: never) => unknown]>([
       await admin.members(settings).finally(() => admin.close())
     },
   ],
-])('the unknown option %s causes one warning, which names %s (%#)', async (name, nearest, call) => {
-  const warnings = collectWarnings()
+])('the unknown option %s is refused, and the error names %s (%#)', async (name, nearest, call) => {
   const store = await open()
-  await call(store, { [name]: 1 } as never)
-  await call(await open(), { [name]: 1 } as never)
-  expect(warnings).toEqual([expect.stringContaining(`'${name}'; the nearest is '${nearest}'`)])
+  await expect(async () => call(store, { [name]: 1 } as never)).rejects.toMatchObject({
+    code: 'INVALID_OPTION',
+    outcome: 'notApplied',
+    message: expect.stringMatching(`${name} is no option .* the nearest is ${nearest}$`),
+  })
+  expect(store.server.status().machine.keys).toBe(0)
 })
 
-test('settings that are no object, and a lease that is none, cause a warning', async () => {
-  const warnings = collectWarnings()
+test.each<[unknown, string]>([
+  [{ ttlMs: 1000 }, 'ttlMs is no option of put'],
+  [60, 'settings of put must be an object with some of lease, ttl'],
+  ['1m', "they are '1m'"],
+  [new Date(), 'must be an object'],
+  [stopped, 'must be an object'],
+  [{ lease: 5n }, 'must be the result of await store.lease'],
+  [{ lease: Promise.resolve() }, 'must be the result of await store.lease'],
+  [{ lease: { id: 5n }, ttl: '1m' }, 'cannot be combined with a lease'],
+])('a put with the settings %o is refused, and writes nothing', async (settings, message) => {
   const store = await open()
-  await store.lock('k', () => {}, '1m' as never)
-  await store.put('k', 1, { lease: 5n as never })
-  await store.get('k', AbortSignal.timeout(60_000) as never)
-  expect(warnings).toEqual([
-    "lock ignores '1m': its settings must be an object",
-    'put ignores the lease 5n: it must be the result of store.lease',
-    'get ignores a signal in place of its settings: pass { signal }',
-  ])
+  await expect(store.put('k', 1, settings as never)).rejects.toThrow(message)
+  expect(await store.get('k')).toBeNull()
 })
 
-test('an option without a similar name, and settings of `election`, cause a warning', async () => {
-  const warnings = collectWarnings()
+test('options that are undefined, and null in place of settings, count as omitted', async () => {
   const store = await open()
-  await store.lock('k', () => {}, { timeout: 5 } as never)
-  Reflect.apply(store.election, store, ['k', { ttl: 5 }])
-  expect(warnings).toEqual([
-    "lock ignores the unknown option 'timeout'; its options are ttl, signal, wait",
-    'election ignores its settings: pass them to run or campaign',
-  ])
+  await store.put('k', 1, { ttl: undefined, lease: undefined, ttlMs: undefined } as never)
+  expect(await store.get('k', null as never)).toMatchObject({ value: 1 })
+})
+
+test('a call is refused if a part of it would have no effect', async () => {
+  const store = await open()
+  const prefix = { prefix: 'k' } as never
+  await expect(store.lock('k', () => {}, '1m' as never)).rejects.toThrow('ttl, signal, wait')
+  await expect(store.get(prefix)).rejects.toThrow('use entries')
+  await expect(store.transaction({ do: [{ get: prefix }] })).rejects.toThrow('use entries')
+  const both = { get: 'a', put: 'b', value: 1 }
+  await expect(store.transaction({ do: [both] })).rejects.toThrow('only one of get, put, delete')
+  await expect(store.queue('q').add(1, new Date() as never)).rejects.toThrow('must be an object')
+  expect(() => Reflect.apply(store.election, store, ['k', { ttl: 5 }])).toThrow('run or campaign')
+  const inBerlin = (interval: string) =>
+    store.every('k', interval, () => {}, { timeZone: 'Europe/Berlin', signal: stopped })
+  expect(() => inBerlin('1d')).toThrow('use a cron expression')
+  await inBerlin('5m')
+})
+
+test.each<[string, (store: MemberStore, time: number | string) => unknown]>([
+  ['put', (store, ttl) => store.put('k', 1, { ttl })],
+  ['increment', (store, ttl) => store.increment('k', 1, { ttl })],
+  ['update', (store, ttl) => store.update('k', () => 1, { ttl })],
+  ['setTtl', (store, ttl) => store.setTtl('k', ttl)],
+  ['lease', (store, ttl) => store.lease(ttl)],
+  ['the ttl of a lock', (store, ttl) => store.lock('k', () => {}, { ttl })],
+  ['the wait for a lock', (store, wait) => store.lock('k', () => {}, { wait })],
+  ['every', (store, interval) => store.every('k', interval, () => {}, { signal: stopped })],
+  ['timeLimit', (store, timeLimit) => store.every('k', 1, () => {}, { timeLimit, signal: stopped })],
+  ['delay', (store, delay) => store.queue('q').add(1, { delay })],
+  ['keep', (store, keep) => store.queue('q', { keep })],
+])('%s asks for the unit of a number that looks like milliseconds', async (_, call) => {
+  const store = await open()
+  for (const time of [60_000, 900_000, '900000']) {
+    await expect(async () => call(store, time)).rejects.toThrow(`write '${time}ms'`)
+  }
+  expect(store.server.status().machine.keys).toBe(0)
+  for (const time of [60, 3600, 86_400, 432_000, '60000s', '60000ms']) await call(store, time)
 })
 
 test('errors name the setting, the key or the range that is wrong', async () => {

@@ -17,7 +17,7 @@ import {
   type TransactionRequest,
 } from '../../store/index.ts'
 import type { StoreConnection } from '../connection/connection.ts'
-import { durationDaysMax, warnOfMilliseconds } from '../connection/durations.ts'
+import { checkUnit, durationDaysMax } from '../connection/durations.ts'
 import { StoreError } from '../protocol/errors.ts'
 import { ExpiryLeases } from './expiry-leases.ts'
 import type { PutLifetime } from './key-end.ts'
@@ -38,7 +38,7 @@ export function parseTtl(given: number | string): number {
     ? Number((given * 1000).toPrecision(15))
     : parseDuration(plainText(given), 1000)
   if (ms !== null && ms > 0 && ms <= durationDaysMax * 86_400_000) {
-    warnOfMilliseconds(given)
+    checkUnit('ttl', given)
     return Math.ceil(ms)
   }
   const forms = "must be seconds, or a text such as '100ms', '5m' or '1h'"

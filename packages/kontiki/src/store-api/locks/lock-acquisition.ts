@@ -15,6 +15,7 @@ import {
   withAnySignal,
 } from '../../library/index.ts'
 import type { StoreConnection } from '../connection/connection.ts'
+import { checkUnit } from '../connection/durations.ts'
 import type { Lease } from '../connection/lease.ts'
 import { keyCleanupTimeoutMs } from '../connection/leases.ts'
 import { LockBusyError } from '../connection/lock-errors.ts'
@@ -109,6 +110,7 @@ export async function acquire(
 
 function waitMsOf(wait: LockSettings['wait'] = true): number {
   if (typeof wait === 'boolean') return wait ? Infinity : 0
+  checkUnit('wait', wait)
   const ms = typeof wait === 'number' ? wait * 1000 : parseDuration(plainText(wait), 1000)
   if (ms !== null && ms >= 0 && (ms <= timerMsMax || ms === Infinity)) return ms
   const forms = "must be true, false, seconds, or a text such as '500ms', up to 24 days"

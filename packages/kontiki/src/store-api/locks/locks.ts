@@ -126,9 +126,10 @@ async function acquireAndRun<Result>(
   connection: StoreConnection,
   given: string | readonly string[],
   action: (lock: LockHandle) => Promise<Result> | Result,
-  settings: LockSettings,
+  options: LockSettings,
   onAcquired?: () => void,
 ): Promise<Result> {
+  const settings = knownOptions('lock', options, ['ttl', 'signal', 'wait'])
   const names = checkedNames(given)
   checkAction(action)
   let held: HeldLocks

@@ -5,7 +5,7 @@ import { checkCount, checkNames, OptionError } from '../../base/options.ts'
 import { parseDuration } from '../../base/quantities.ts'
 import { checkFunction, checkSignal, type ProposeSettings, quoted } from '../../library/index.ts'
 import { jsonCodec } from '../../state-machine/index.ts'
-import { secondsOf, warnOfMilliseconds } from '../connection/durations.ts'
+import { checkUnit, secondsOf } from '../connection/durations.ts'
 import type { StoreCondition, StoreOperation } from '../keys/keyspace.ts'
 import type { JobPriority } from './layout.ts'
 
@@ -124,7 +124,7 @@ export function millisecondsOf(option: string, given: unknown): number {
   const text = typeof given === 'string' ? given : ''
   const ms = typeof given === 'number' ? given * 1000 : parseDuration(text, 1000)
   if (ms !== null && ms >= 0 && ms <= daysMax * 86_400_000) {
-    warnOfMilliseconds(given, option)
+    checkUnit(option, given)
     return Math.ceil(ms)
   }
   const forms = "must be seconds, or a text such as '500ms', '5m' or '1h'"

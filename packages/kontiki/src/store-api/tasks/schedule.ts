@@ -2,8 +2,8 @@
 import { Cron } from 'croner'
 import { OptionError } from '../../base/options.ts'
 import { parseDuration } from '../../base/quantities.ts'
-import { quoted, warnOfIgnored } from '../../library/index.ts'
-import { durationDaysMax, secondsOf } from '../connection/durations.ts'
+import { quoted } from '../../library/index.ts'
+import { durationDaysMax, parseSeconds } from '../connection/durations.ts'
 
 /** All times are milliseconds since 1970. */
 export interface Schedule {
@@ -24,12 +24,18 @@ export interface Schedule {
 /** The most cron times that are counted, because computing them blocks the event loop. */
 const countedSlotsMax = 100
 
+/** The offsets of all time zones are multiples of this, so its divisors are the same in each. */
+const zoneOffsetStepMs = 15 * 60_000
+
 /** Throws an {@link OptionError} if the schedule or the time zone is invalid. */
 export function scheduleOf(given: number | string, timeZone?: string): Schedule {
   const isCron = typeof given === 'string' && /^\s*@|\*|(\S+\s+){4}\S/.test(given.slice(0, 100))
   if (isCron && parseDuration(given, 1) === null) return cronScheduleOf(given, timeZone)
-  if (timeZone !== undefined) warnOfIgnored('every ignores timeZone without a cron expression')
-  const intervalMs = secondsOf('interval', given, durationDaysMax) * 1000
+  const intervalMs = parseSeconds('interval', given, durationDaysMax) * 1000
+  if ((timeZone ?? 'UTC') !== 'UTC' && zoneOffsetStepMs % intervalMs !== 0) {
+    const remedy = "use a cron expression such as '0 0 * * *', or leave the zone out"
+    throw new OptionError('timeZone', `does not apply to intervals, which follow UTC: ${remedy}`)
+  }
   const slotAt = (ms: number): number => ms - (ms % intervalMs)
   return {
     text: typeof given === 'number' ? `${given}s` : String(given),

@@ -173,7 +173,7 @@ async function lock(
   }
   try {
     return await withAnySignal([ended, limit], (signal) => {
-      return context.store.lock(name, action, { ttl, signal })
+      return context.store.lock(name, action, { ttl: `${ttl}s`, signal })
     })
   } catch (error) {
     if (error instanceof LockLostError) return ownershipLostReply(what)
@@ -198,7 +198,7 @@ export function electCommand(): Command {
         return context.store
           .election(name)
           .run((leadership) => runWhileHeld(context, `the election ${name}`, leadership, command), {
-            ...{ ttl, signal: context.signal },
+            ...{ ttl: `${ttl}s`, signal: context.signal },
             ...(candidate === undefined ? {} : { candidate }),
           })
       }),
