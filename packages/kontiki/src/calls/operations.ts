@@ -5,7 +5,14 @@
  */
 
 import { copyError } from '../base/errors.ts'
-import { checkSwitch, knownOptions, OptionError, plainText, shown } from '../base/options.ts'
+import {
+  checkNames,
+  checkSwitch,
+  knownOptions,
+  OptionError,
+  plainText,
+  shown,
+} from '../base/options.ts'
 import {
   type CallOptions,
   type Cancel,

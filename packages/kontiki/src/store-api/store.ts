@@ -3,6 +3,7 @@
  * elections, scheduled tasks, job queues and channels to the keys of a {@link Keyspace}.
  */
 
+import { OptionError } from '../base/options.ts'
 import {
   type CloseStep,
   checkFunction,
@@ -26,10 +27,9 @@ import { Channel } from './channels/channel.ts'
 import { Outbox } from './channels/outbox.ts'
 import { ClusterProbe } from './cluster-probe.ts'
 import type { StoreConnection } from './connection/connection.ts'
+import { checkUnit } from './connection/durations.ts'
 import type { Lease } from './connection/lease.ts'
 import { withRetry } from './connection/retry.ts'
-import { checkUnit } from './connection/durations.ts'
-import { OptionError } from '../base/options.ts'
 import { Keyspace, optional, transactionPartsOf } from './keys/keyspace.ts'
 import { Election, type LockHandle, type LockSettings, runLocked } from './locks/locks.ts'
 import { Queue, QueueContext } from './queues/queue.ts'

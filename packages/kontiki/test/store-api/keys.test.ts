@@ -1,7 +1,6 @@
-/** The usual mistakes with keys, on real members: each gives an error or a warning, and no loss. */
+/** The usual mistakes with keys, on real members: each gives an error, and no loss. */
 import { describe, expect, onTestFinished, test } from 'vitest'
-import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
-import { collectWarnings } from '../../../../test/harness/warnings.ts'
+import { freePorts } from '../../../../test/harness/waiting.ts'
 import { connectStore, openStore, type Store, textCodec } from '../../src/index.ts'
 
 /** A worker thread needs compiled code. */
@@ -131,21 +130,36 @@ describe.each(['openStore', 'connectStore', 'thread'])('%s:', (kind) => {
   })
 })
 
-test('a bad value without onError, and a ttl in milliseconds, cause warnings', async () => {
-  const [store, warnings] = [await open(), collectWarnings()]
-  const changes = store.watch('warned/theme')
-  await store.typed('', textCodec).put('warned/theme', 'dark')
-  await store.put('warned/theme', 'light')
-  expect((await changes.next()).value).toMatchObject({ entry: { value: 'light' } })
-  for (const ttl of [0.5, 3600, 18_000, 2_592_000, 31_536_000, '60000', 60_000, 86_400_000]) {
-    await store.put('k', 1, { ttl })
-  }
-  await waitFor('the warnings', () => warnings.length >= 3)
-  expect(warnings).toEqual([
-    expect.stringContaining("'warned/theme', whose value is not JSON"),
-    expect.stringContaining('ttl: 60000 means seconds, which is 16.7 hours'),
-    expect.stringContaining('ttl: 86400000 means seconds, which is 1000 days'),
-  ])
+test('without onError, a watch and observe throw for a bad value, as get does', async () => {
+  const store = await open()
+  const changes = store.watch('theme')
+  await store.typed('', textCodec).put('theme', 'dark')
+  const error = { code: 'NOT_JSON', message: expect.stringContaining("'theme'") }
+  await expect(changes.next()).rejects.toMatchObject(error)
+  await expect(store.observe({ prefix: '' }).next()).rejects.toMatchObject(error)
+})
+
+test.each([
+  '{"id":9007199254740993}',
+  '{"id":[-1152921504606846976]}',
+  '{"text":"\\\\","price":12345678901.23456789}',
+])('update refuses to round a number in %s', async (text) => {
+  const store = await open()
+  const texts = store.typed('', textCodec)
+  await texts.put('k', text)
+  const refused = store.update('k', (value) => ({ ...Object(value), paid: true }))
+  await expect(refused).rejects.toMatchObject({ code: 'NOT_JSON', outcome: 'notApplied' })
+  expect(await texts.update('k', (value) => `${value} `)).toBe(`${text} `)
+})
+
+test.each([
+  JSON.stringify([2 ** 53, 2 ** 60, -(2 ** 69), 2 ** 100, 0.1 + 0.2, 1 / 3e5, Number.MIN_VALUE]),
+  '["9007199254740993","\\"9007199254740993"]',
+  '[0.10000000000000001,1.500000000000000000000,1000000000000000000000000]',
+])('update accepts the numbers in %s', async (text) => {
+  const store = await open()
+  await store.typed('', textCodec).put('k', text)
+  expect(await store.update('k', (value) => value)).toEqual(JSON.parse(text))
 })
 
 test('an entry can be sent as JSON, and still equals a plain object', async () => {

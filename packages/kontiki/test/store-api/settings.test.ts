@@ -113,7 +113,10 @@ test.each<[string, (store: MemberStore, time: number | string) => unknown]>([
   ['the ttl of a lock', (store, ttl) => store.lock('k', () => {}, { ttl })],
   ['the wait for a lock', (store, wait) => store.lock('k', () => {}, { wait })],
   ['every', (store, interval) => store.every('k', interval, () => {}, { signal: stopped })],
-  ['timeLimit', (store, timeLimit) => store.every('k', 1, () => {}, { timeLimit, signal: stopped })],
+  [
+    'timeLimit',
+    (store, timeLimit) => store.every('k', 1, () => {}, { timeLimit, signal: stopped }),
+  ],
   ['delay', (store, delay) => store.queue('q').add(1, { delay })],
   ['keep', (store, keep) => store.queue('q', { keep })],
 ])('%s asks for the unit of a number that looks like milliseconds', async (_, call) => {

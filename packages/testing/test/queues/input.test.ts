@@ -1,7 +1,6 @@
 /** A bad value fails only its own call or job. Also the keys of a queue, as a stored format. */
 import { type JobRun, jsonCodec, textCodec } from 'kontiki'
 import { expect, test } from 'vitest'
-import { collectWarnings } from '../../../../test/harness/warnings.ts'
 import { all, collectSimulatedWarnings, contentsOf, hang, none, numbers, open } from './queues.ts'
 
 const large = 'x'.repeat(64 * 1024 - 2)
@@ -44,12 +43,10 @@ test('a bad call is refused, and changes nothing', async () => {
   expect(await contentsOf(eve)).toEqual({})
 })
 
-test('a time that looks like milliseconds causes a warning', async () => {
-  const warnings = collectWarnings()
+test('a time that looks like milliseconds is refused', async () => {
   const { queue } = open()
-  for (const delay of [60_000, 86_400, '60000s']) await queue.add(1, { delay })
-  void queue.work(() => {}, { backoff: 5000 })
-  expect(warnings.map((text) => text.split(' means')[0])).toEqual(['delay: 60000', 'backoff: 5000'])
+  await expect(queue.add(1, { delay: 60_000 })).rejects.toThrow('delay needs a unit')
+  expect(() => queue.work(() => {}, { backoff: 5000 })).toThrow('backoff needs a unit')
 })
 
 test('odd names, ids and values within the limits are kept apart and unchanged', async () => {

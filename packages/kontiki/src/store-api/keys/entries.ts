@@ -1,7 +1,7 @@
-/** Decodes the store's keys and values for a program, and reports values that are not valid. */
+/** Decodes the store's keys and values for a program, and rejects values that are not valid. */
 import { isUtf8 } from 'node:buffer'
 import { OptionError } from '../../base/options.ts'
-import { quoted, warnOnce } from '../../library/index.ts'
+import { quoted } from '../../library/index.ts'
 import { type Codec, JsonError, textDecoderOf } from '../../state-machine/index.ts'
 import type { KeyValue } from '../../store/index.ts'
 import { textOf } from '../protocol/text.ts'
@@ -92,7 +92,7 @@ export function encodeStored<Value>(values: Codec<Value>, value: Value): Uint8Ar
   throw new OptionError('values', 'must be a codec whose encode returns a Uint8Array')
 }
 
-/** Like `decodeEntry`, but reports a bad value to `onError` or as a warning, and returns null. */
+/** Like `decodeEntry`, but returns null for a bad value that `onError` has received. */
 export function tryDecodeEntry<Value>(
   values: Codec<Value>,
   key: string,
@@ -102,20 +102,8 @@ export function tryDecodeEntry<Value>(
   try {
     return decodeEntry(values, key, stored)
   } catch (error) {
-    if (onError === undefined) warnOfBadValue(error, textOf(stored.key))
-    else onError(error, key)
+    if (onError === undefined) throw error
+    onError(error, key)
     return null
   }
-}
-
-function warnOfBadValue(error: unknown, key: string): void {
-  // Quote the message, because a user's check may put the value, with any characters, into it.
-  const message = quoted(error instanceof Error ? error.message : error)
-  const problem = error instanceof JsonError ? 'is not JSON' : `is not valid (${message})`
-  warnOnce(
-    'KONTIKI_BAD_VALUE',
-    `a watch leaves out ${quoted(key)}, whose value ${problem}: put a valid value, or pass ` +
-      'onError to handle such values',
-    `value of ${key}`,
-  )
 }
