@@ -33,6 +33,7 @@ const kontikiError: Advice = {
     [roll back](../guide/deploying.md#bad-versions-and-rollbacks) or correct the migration.`,
   COMMAND_FAILED: 'Correct the state machine, and do not repeat the command.',
   DISK_FULL: 'Reads still work. [Free some space](../operations/troubleshooting.md#a-full-disk).',
+  OTHER_VERSION: 'See [upgrading](../operations/upgrades.md).',
   BUNDLED: '',
   WORKER_LOST: `The worker of a job has crashed, or has lost its lease. The attempt counts as
     failed. If the worker was only busy, use a longer \`ttl\`, or do not block the event loop.`,
@@ -351,7 +352,7 @@ export const serverWarnings: Advice = {
     replaced or copied.`,
   'NAME_TAKEN OTHER_CLUSTER NOT_MEMBER OTHER_VERSION': `The members
     [refuse a server](../operations/troubleshooting.md#refused-servers) for its name, cluster or
-    protocol.`,
+    release.`,
   'SEND_FAILED INVALID_MESSAGE': `The [transport](../guide/raft.md#your-transport) of
     \`openReplica\` has failed to send a message, or has delivered data that is no message.`,
 }

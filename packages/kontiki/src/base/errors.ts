@@ -60,6 +60,8 @@ export type KontikiErrorCode =
   | 'BAD_ANSWER'
   /** The server has stopped after a fatal error, for example of its disk. */
   | 'SERVER_FAILED'
+  /** A member or worker is older than the last release. The message has the upgrade steps. */
+  | 'OTHER_VERSION'
   /** A bundler has left out files that this feature needs. Mark `kontiki` as external. */
   | 'BUNDLED'
 

@@ -34,6 +34,7 @@ import { proposeMigration, snapshotAfterMigration } from './migration.ts'
 import { MigrationTrials } from './migration-trials.ts'
 import { missingMembersOf } from './missing-members.ts'
 import type { HostParts, HostWorkers } from './parts.ts'
+import { PeerReleases } from './peer-releases.ts'
 import { type ReadyCallback, whenReady } from './readiness.ts'
 import { emittingServerEvents } from './replica-events.ts'
 import { Warnings } from './warnings.ts'
@@ -52,6 +53,7 @@ export class Host {
   readonly client: ClientCore
   /** The wall-clock time on which the members agree. */
   readonly wallClock: ClusterClock
+  readonly releases: PeerReleases
   /** The worker processes that share this server; null if no other process can use it. */
   workers: HostWorkers | null = null
   /** Called soon after the member has become current, or has ceased to be. */
@@ -76,8 +78,10 @@ export class Host {
     this.#parts = parts
     this.#warnings = new Warnings({ ...parts, id: plan.id, now: () => parts.clock.now() })
     this.wallClock = new ClusterClock(this, parts)
+    this.releases = new PeerReleases(this, parts.defer)
     this.member = new ClusterMember({
       ...parts,
+      releases: this.releases,
       ...{ appendEntry: () => this.#appendEntry() },
       described: (status) => this.discovery?.described(status) ?? status,
       measured: () => ({
@@ -304,13 +308,14 @@ export class Host {
     this.client.useServers(Object.values(this.member.status().addresses))
   }
 
-  /** Checks clocks, warnings and features. Runs in each new term, and at regular intervals. */
+  /** Checks clocks, releases, warnings and features. Runs in each new term, and regularly. */
   #runChecks(): void {
     if (this.#state !== 'running') return
     const { replica } = this.member
     const leaderId = replica === null ? null : leaderIdOf(replica.state)
     this.#updateClientAddresses()
     this.wallClock.check()
+    this.releases.check()
     this.#writeSpace.check()
     this.#warnings.checkLeader(this.member, leaderId !== null)
     this.#warnings.checkPages(this.member)

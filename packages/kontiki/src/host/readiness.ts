@@ -19,6 +19,7 @@ interface ReadyHost {
   readonly client: ClientCore
   readonly discovery: Discovery | null
   readonly member: ClusterMember
+  readonly releases: { readonly whyNotReady: string | null }
   readonly state: 'new' | 'running' | 'closing' | 'closed'
   readonly failure: Error | null
 }
@@ -63,7 +64,7 @@ export function whenReady(
   const deadline = clock.now() + timeoutMs
   let isCancelled = false
   const afterCatchUp = (then: () => void): void => {
-    const problem = whyNotReady(member.status())
+    const problem = host.releases.whyNotReady ?? whyNotReady(member.status())
     const fail = (code: 'SERVER_FAILED' | 'CLOSED' | 'TIMEOUT' | 'ABORTED', text: string): void =>
       done({ error: new KontikiError(code, 'notApplied', text) })
     if (host.failure !== null)

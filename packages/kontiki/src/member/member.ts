@@ -161,7 +161,7 @@ export class ClusterMember {
     // later, different hello for the sign of a stale data directory.
     this.transport.become(this.#identity.own)
     this.transport.start((source, bytes) => {
-      if (source.kind !== 'server') return
+      if (source.kind !== 'server' || this.#gate.ignores(source.id)) return
       if (this.#phase.participates) this.replica?.receive(bytes, source.id)
       else this.#repairs.receive(bytes, source.id)
     })
@@ -411,6 +411,7 @@ export class ClusterMember {
   #onPeerIdentified(peer: ServerIdentity, address: string, by: 'us' | 'peer'): void {
     const { serverId: id } = peer
     this.#gate.accepted(id, by)
+    this.#parts.releases?.identified(peer, this.#gate.isBeingAdded ? address : '')
     const isKnown = this.#parts.servers.has(id) || this.#gate.membershipOf(peer).isMember
     // While bootstrapping, ignore reported addresses: initial members keep their listed ones.
     const isBelieved = isKnown && this.#identity.standing !== 'founding'

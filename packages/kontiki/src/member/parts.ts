@@ -1,7 +1,7 @@
 /** The options of a member, and the ports through which it reaches its environment. */
 import type { Checksum } from '../base/crc32.ts'
 import type { Random } from '../base/random.ts'
-import type { Clock, ServerDialer } from '../ports/index.ts'
+import type { Clock, Objection, ServerDialer, ServerIdentity } from '../ports/index.ts'
 import type { RaftOptions } from '../raft/index.ts'
 import type {
   ClusterStatus,
@@ -35,6 +35,19 @@ export interface Migration {
   join(): void
 }
 
+/** Finds out which release each connected peer runs. */
+export interface ReleaseCheck {
+  /**
+   * Called for each accepted connection. A server that is being added may not know the peer's
+   * address yet, and passes the one from the hello. Any other server passes ''.
+   */
+  identified(peer: ServerIdentity, reportedAddress: string): void
+  /** Returns a refusal if this process of the peer is known to be too old. */
+  objection(peer: ServerIdentity): Objection | null
+  /** Whether the first request for the peer's release is still pending. */
+  isAwaited(id: string): boolean
+}
+
 /** The parts of a member. All access to its environment goes through these ports and functions. */
 export interface MemberParts {
   readonly plan: MemberPlan
@@ -49,6 +62,7 @@ export interface MemberParts {
   /** Returns the SHA-256 of a text, in hexadecimal. */
   readonly hash: (text: string) => string
   readonly migration?: Migration
+  readonly releases?: ReleaseCheck
   readonly eventLoop?: () => EventLoopStatus
   readonly measured?: () => Pick<ServerStatus, 'syncs' | 'certificateExpiresAt' | 'clock'>
   /** Returns true if the request is held, to be passed to `handleClient` again later. */

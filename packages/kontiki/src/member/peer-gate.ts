@@ -47,6 +47,7 @@ export class PeerGate {
   objection(peer: ServerIdentity, wanted: number | null): Objection | null {
     const objection =
       this.#member.identity.objection(peer, wanted, this.membershipOf(peer)) ??
+      this.#parts.releases?.objection(peer) ??
       this.#checkJoining(peer, wanted)
     // Check for a stale directory only on incoming connections. The peer of an outgoing one is
     // checked later, when it connects or sends a message.
@@ -66,6 +67,19 @@ export class PeerGate {
     const { configurations } = replica.state
     const isExpected = incarnationOf(configurations.newest, serverId) === incarnation
     return { isExpected, isMember: configurations.involves(serverId, incarnation) }
+  }
+
+  /**
+   * Whether a peer's messages are dropped for now. A server that is being added waits for the
+   * peer's release, because an older leader must not make a voter of a server that then stops.
+   */
+  ignores(id: string): boolean {
+    return this.#parts.releases?.isAwaited(id) === true && this.isBeingAdded
+  }
+
+  /** Whether this server's own configuration does not list it. */
+  get isBeingAdded(): boolean {
+    return !serversOf(this.#phase.configuration).includes(this.#parts.plan.id)
   }
 
   accepted(id: string, by: 'us' | 'peer'): void {

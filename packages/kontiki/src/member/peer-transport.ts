@@ -265,7 +265,7 @@ export class PeerTransport implements Transport {
     const isAnother = known.peer.incarnation !== peer.incarnation
     known.peer = peer
     known.lastRefusals = {}
-    if (isAnother) this.#recheckConnections()
+    if (isAnother) this.recheckConnections()
     if (!isElsewhere || this.#receive === null) return
     for (const lane of lanes) {
       if (lane === 'normal' || known.links.bulk.state !== 'idle')
@@ -292,7 +292,7 @@ export class PeerTransport implements Transport {
     const { clusterId, boot } = this.#identity
     const isNews = identity.clusterId !== clusterId || identity.boot.start !== boot.start
     this.#identity = identity
-    this.#recheckConnections()
+    this.recheckConnections()
     if (!isNews || this.#isStopped) return
     const isRepair = boot.startId !== 0 && identity.boot.start !== boot.start
     for (const { connection } of isRepair ? this.#incoming.all : []) {
@@ -424,8 +424,8 @@ export class PeerTransport implements Transport {
     return objection ?? this.#events.objection(hello.from, hello.toIncarnation)
   }
 
-  /** Checks all connections again after the expected identities have changed. */
-  #recheckConnections(): void {
+  /** Checks all connections again, after a change in which peers are accepted. */
+  recheckConnections(): void {
     if (this.#isStopped || this.#receive === null) return
     for (const { connection, hello } of this.#incoming.all) {
       const refusal = this.#refusalOf(hello)

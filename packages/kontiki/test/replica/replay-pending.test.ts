@@ -50,7 +50,14 @@ test.each(['TIMEOUT', 'ABORTED', 'CLOSED'])('the wait for the check ends with %s
     return { cancel() {} }
   }
   const member = { status: () => ({ checksReplay: true, electionTimeoutMs: [150, 300] }) }
-  const host = { client: { call }, discovery: null, member, state: 'running', failure: null }
+  const host = {
+    client: { call },
+    discovery: null,
+    member,
+    state: 'running',
+    failure: null,
+    releases: { whyNotReady: null },
+  }
   const clock = { now: () => 0 }
   const dialer = { later: (_: number, action: () => void) => steps.push(action) }
   const done = vi.fn()
