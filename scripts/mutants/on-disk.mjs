@@ -138,17 +138,17 @@ export const mutantsOfTransactions = [
   {
     name: 'value-from-a-promise-is-stored',
     file: `${sqlite}/client/statement-use.ts`,
-    replace: "this.#isUsedAsValue ? 'evident' : 'none'",
-    by: "'none'",
-    bug: 'a column that was read from a promise is stored as NULL',
+    replace: 'isRead || this.#readsOfResult().length > 0 || ',
+    by: '',
+    bug: 'a counter that was read from a promise is stored as NULL',
     tests: unawaitedTests,
   },
   {
-    name: 'returned-empty-result-is-refused',
+    name: 'unawaited-check-is-passed',
     file: `${sqlite}/client/unawaited-statements.ts`,
-    replace: ' && !returned.has(one.promise)',
+    replace: "if (method === 'get') return true",
     by: '',
-    bug: 'a correct transaction is refused if the row that it returns is missing',
+    bug: 'a transaction commits past a check whose promise counts as true',
     tests: unawaitedTests,
   },
   {

@@ -5,14 +5,14 @@
 
 const inheritsFromPromise: object = Object.create(Promise.prototype)
 
-/** JavaScript reads these properties to convert an object to a string, a number or JSON. */
-const conversions = new Set<PropertyKey>([Symbol.toPrimitive, 'toJSON'])
+/** Spread syntax and `Object.entries` bypass the prototype, but they read this own property. */
+const enumerated = 'awaitThisPromise'
+
+/** JavaScript reads these properties to copy an object, or to make a string, a number or JSON. */
+const conversions = new Set<PropertyKey>([enumerated, Symbol.toPrimitive, 'toJSON'])
 
 /** RxJS, Ramda and others read these properties to tell a list or a scheduler from a promise. */
 const usualProbes = new Set<PropertyKey>(['length', 'schedule'])
-
-/** Whether the program has treated a promise as if it were the result. */
-export type Mistake = 'none' | 'possible' | 'evident'
 
 export type Settled = { readonly value: unknown } | { readonly error: unknown }
 
@@ -25,74 +25,79 @@ export class StatementUse implements ProxyHandler<object> {
   #readKeys: Map<PropertyKey, number> | null = null
   /** The number of statements when the program first treated the promise as a promise. */
   #recognizedAt: number | null = null
-  #isEnumerated = false
+  /** Whether the program has only returned the promise, as it would return a result. */
+  #isOnlyReturned = false
+  /** The number of statements up to this one. */
+  readonly #startedAt: number
   readonly #countStatements: () => number
+  readonly #isQuery: () => boolean
 
-  /** For a thenable that is not a promise, `inherited` is an object with its prototype. */
-  constructor(
-    promise: object,
-    countStatements: () => number,
-    inherited: object = inheritsFromPromise,
-  ) {
+  constructor(promise: object, countStatements: () => number, isQuery: () => boolean) {
+    this.#startedAt = countStatements()
     this.#countStatements = countStatements
-    // Spread syntax and `Object.entries` bypass the prototype, but they call this getter.
-    const get = (): void => {
-      this.#isEnumerated = true
-    }
-    Object.defineProperty(promise, 'awaitThisPromise', { get, enumerable: true })
-    Object.setPrototypeOf(promise, new Proxy(inherited, this))
+    this.#isQuery = isQuery
+    const get = (): void => this.#noteRead(enumerated)
+    Object.defineProperty(promise, enumerated, { get, enumerable: true })
+    Object.setPrototypeOf(promise, new Proxy(inheritsFromPromise, this))
   }
 
-  get mistake(): Mistake {
+  /** Whether the program may have treated the promise as if it were the result. */
+  get mayBeMistaken(): boolean {
     const recognizedAt = this.#recognizedAt
-    if (recognizedAt === null) return this.#isUsedAsValue ? 'evident' : 'none'
-    // Libraries probe a promise before they await it, so a read alone proves nothing.
-    let mistake: Mistake = 'none'
-    for (const [key, readAt] of this.#readsOfResult()) {
-      const mayBeStored = readAt < recognizedAt
-      const isUnusual = !usualProbes.has(key)
-      if (mayBeStored && isUnusual) return 'evident'
-      if (mayBeStored || isUnusual) mistake = 'possible'
+    if (recognizedAt === null) {
+      const isRead = [...(this.#readKeys?.keys() ?? [])].some((key) => !usualProbes.has(key))
+      return isRead || this.#readsOfResult().length > 0 || this.#mayBeTested
     }
-    return mistake
+    if (this.#isOnlyReturned)
+      return (
+        this.#readsOfResult().length > 0 || (recognizedAt > this.#startedAt && this.#mayBeTested)
+      )
+    // Libraries probe a promise before they await it. That matters only if a statement is between.
+    return this.#readsOfResult().some(
+      ([key, readAt]) => readAt < recognizedAt || !(usualProbes.has(key) || conversions.has(key)),
+    )
   }
 
-  /** Whether the program has looked on the promise for a property that the result has. */
-  get hasReadResult(): boolean {
-    return this.#readsOfResult().length > 0
+  /** Whether the result could be meant for a test such as `if (promise)`, which no trap sees. */
+  get #mayBeTested(): boolean {
+    if (this.settled === null || 'error' in this.settled) return false
+    const { value } = this.settled
+    return (value !== undefined && value !== Object(value)) || this.#isQuery()
   }
 
   #readsOfResult(): [key: PropertyKey, readAt: number][] {
     if (this.#readKeys === null) return []
     const result = Object(Object(this.settled).value)
-    return [...this.#readKeys].filter(([key]) => Object.hasOwn(result, key))
-  }
-
-  get #isUsedAsValue(): boolean {
-    if (this.#isEnumerated || this.hasReadResult) return true
-    const keys = [...(this.#readKeys?.keys() ?? [])]
-    // The result of a query that has never run could have any property.
-    return keys.some((key) => this.settled === null || !usualProbes.has(key))
-  }
-
-  /** Whether the promise has become a string, a number or JSON, if only in a log. */
-  get isConverted(): boolean {
-    return [...conversions].some((key) => this.#readKeys?.has(key))
+    return [...this.#readKeys].filter(([key]) => conversions.has(key) || Object.hasOwn(result, key))
   }
 
   get(prototype: object, key: PropertyKey, promise: unknown): unknown {
     // `await` reads this property, and so does `then`, however it is called.
     if (key === 'constructor') this.isAwaited = true
     if (key === 'constructor' || key === 'then') this.#recognizedAt ??= this.#countStatements()
+    if (key === 'then' && !this.isAwaited) this.#watchForReturn()
     return this.has(prototype, key) ? Reflect.get(prototype, key, promise) : undefined
   }
 
   has(prototype: object, key: PropertyKey): boolean {
     if (key in prototype) return true
     // Node looks for symbols of its own on a promise, and no result has any.
-    if (typeof key === 'symbol' && !conversions.has(key)) return false
+    if (typeof key !== 'symbol' || conversions.has(key)) this.#noteRead(key)
+    return false
+  }
+
+  #noteRead(key: PropertyKey): void {
     this.#readKeys ??= new Map()
     if (!this.#readKeys.has(key)) this.#readKeys.set(key, this.#countStatements())
-    return false
+  }
+
+  /** The `return` of an async function reads `then` at once, and calls it in the next microtask. */
+  #watchForReturn(): void {
+    if (this.#readKeys === null && this.#recognizedAt === this.#startedAt) return
+    void Promise.resolve().then(async () => {
+      if (this.isAwaited) return
+      await null
+      this.#isOnlyReturned ||= this.isAwaited
+    })
   }
 }

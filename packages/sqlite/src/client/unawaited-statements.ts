@@ -1,17 +1,16 @@
 /**
  * Protects a transaction from a program that does not await its statements, such as one written for
- * a synchronous driver. The transaction waits for them, and commits with a warning. It fails only
- * if the program has missed an error, or has evidently taken a promise for its result.
+ * a synchronous driver. The transaction waits for them. It fails if the program has missed an
+ * error, or may have taken a promise for its result.
  */
-import { type CallClock, sleep, warnOnce } from 'kontiki/internal/library'
+import { type CallClock, sleep } from 'kontiki/internal/library'
 import { refusal, type SqlError } from '../engine/errors.ts'
 import type { Runtime } from '../engine/runtime.ts'
-import { isPlainObject } from '../engine/values.ts'
+import { isRead } from '../engine/sql-text.ts'
 import { type Settled, StatementUse } from './statement-use.ts'
 import { UnhandledErrors } from './unhandled-errors.ts'
 
 const advice = 'statements are asynchronous, so make the callback async, and await each of them'
-const mistakenPromise = 'has used the promise of a statement as if it were the result'
 
 /** The most statements in a row that a transaction awaits after its callback has ended. */
 const lateStatementsMax = 10_000
@@ -19,21 +18,10 @@ const lateStatementsMax = 10_000
 /** Taken at load, before a test's fake timers can replace it. */
 const { nextTick } = process
 
-interface Statement {
-  /** The number of earlier statements. */
-  readonly position: number
-  readonly use: StatementUse
-  readonly promise: Promise<unknown>
-  /** Whether the result `undefined` has a meaning, as it has for `get`. */
-  readonly mayFindNothing: boolean
-}
-
 export class UnawaitedStatements {
-  /** After `afterCallback`: whether the callback has awaited none of its statements. */
-  hasAwaitedNothing = false
   readonly #clock: CallClock
   /** The statements that run, or that `check` must examine. The others would only hold memory. */
-  readonly #statements = new Set<Statement>()
+  readonly #statements = new Set<StatementUse>()
   readonly #unhandled = new UnhandledErrors()
   readonly #onIdle: (() => void)[] = []
   #startedCount = 0
@@ -47,16 +35,15 @@ export class UnawaitedStatements {
     this.#clock = clock
   }
 
-  /** Returns the number of statements so far. */
-  readonly count = (): number => this.#startedCount
+  readonly #count = (): number => this.#startedCount
 
-  /** Returns the promise that the program receives in place of `running`. */
-  watch<Value>(running: Promise<Value>, mayFindNothing = false): Promise<Value> {
+  /** Returns the promise that the program receives from `method` in place of `running`. */
+  watch<Value>(running: Promise<Value>, method = '', sql?: unknown): Promise<Value> {
     if (this.#isClosed) return running
     // A second handler on either promise would remove the caller from the stack of an error.
     const promise: Promise<Value> = running.then(
       (value) => {
-        this.#settle(statement, { value })
+        this.#settle(use, { value })
         return value
       },
       (error) => {
@@ -65,35 +52,23 @@ export class UnawaitedStatements {
           promise.catch(() => {})
           use.isAwaited = false
         }
-        this.#settle(statement, { error })
+        this.#settle(use, { error })
         throw error
       },
     )
-    const use = new StatementUse(promise, this.count)
-    const statement = { position: this.#startedCount, use, promise, mayFindNothing }
-    this.#statements.add(statement)
     this.#startedCount += 1
     this.#runningCount += 1
+    const use = new StatementUse(promise, this.#count, () => isQuery(method, sql))
+    this.#statements.add(use)
     return promise
   }
 
   /** Waits for what a callback has returned, and its statements. Throws if it must not commit. */
   async afterCallback<Result>(returned: Result | PromiseLike<Result>): Promise<Result> {
-    const last = [...this.#statements].find(({ promise }) => promise === returned)
-    const isOnlyReturned = last?.use.isAwaited === false
-    const result = await returned
+    // Unlike `await`, this does not count as a use of the result by the program.
+    const result = await new Promise<Result>((resolve) => resolve(returned))
     await this.drain()
     await this.check()
-    if (isOnlyReturned && last.use.hasReadResult) throw unawaitedError(mistakenPromise)
-    // A callback that awaits some statements may begin a query whose result it needs only later.
-    const awaitsNothing = this.#awaitedCount === (last === undefined ? 0 : 1)
-    this.hasAwaitedNothing = awaitsNothing
-    // Only a later statement can have stored the converted promise.
-    const isFollowed = last !== undefined && last.position < this.#startedCount - 1
-    if (awaitsNothing && isFollowed && last.use.isConverted) throw unawaitedError(mistakenPromise)
-    const isSuspect = awaitsNothing && [...this.#statements].some(isFalsy)
-    if (isSuspect && this.#hasDroppedEmptyResult(partsOf([returned, result])))
-      throw unawaitedError('has not awaited an empty result, whose promise counts as true')
     this.#statements.clear()
     return result
   }
@@ -101,7 +76,6 @@ export class UnawaitedStatements {
   /** Waits for the running statements, and for those that the program begins right after them. */
   async drain(): Promise<void> {
     for (let round = 0; !this.#isEndless && (await this.#isBusy()); round++) {
-      warnOfUnawaited()
       await this.#idle()
       this.#isEndless ||= round >= lateStatementsMax
     }
@@ -131,14 +105,15 @@ export class UnawaitedStatements {
       await afterPendingCalls(this.#clock)
       await nextTurn(this.#clock)
     }
-    const uses = [...this.#statements].map(({ use }) => use)
-    if (uses.some((use) => use.mistake === 'evident')) throw unawaitedError(mistakenPromise)
-    for (const { isAwaited, settled } of uses) {
+    for (const use of this.#statements) {
+      if (use.mayBeMistaken)
+        throw unawaitedError("may have taken a statement's promise for its result")
+    }
+    for (const { isAwaited, settled } of this.#statements) {
       if (!isAwaited && settled !== null && 'error' in settled) throw settled.error
     }
     const [unhandled] = this.#unhandled.errors.values()
     if (unhandled !== undefined) throw unhandled
-    if (uses.some((use) => !use.isAwaited || use.mistake === 'possible')) warnOfUnawaited()
   }
 
   /** Stops watching. Later statements reject as usual. */
@@ -147,23 +122,9 @@ export class UnawaitedStatements {
     this.#unhandled.close()
   }
 
-  get #awaitedCount(): number {
-    return this.#startedCount - [...this.#statements].filter(({ use }) => !use.isAwaited).length
-  }
-
-  /**
-   * No trap sees `if (promise)`, but a query that is neither awaited nor returned has no other use.
-   * That test goes wrong only if the real result is falsy.
-   */
-  #hasDroppedEmptyResult(returned: ReadonlySet<unknown>): boolean {
-    return [...this.#statements].some((one) => isFalsy(one) && !returned.has(one.promise))
-  }
-
-  #settle(statement: Statement, settled: Settled): void {
-    const { use } = statement
+  #settle(use: StatementUse, settled: Settled): void {
     use.settled = settled
-    if (use.isAwaited && use.mistake === 'none' && !isFalsy(statement))
-      this.#statements.delete(statement)
+    if (use.isAwaited && !use.mayBeMistaken) this.#statements.delete(use)
     if ('error' in settled && !this.#isClosed) {
       this.#unhandled.watch(settled.error)
       this.#hasNewFailure = true
@@ -194,24 +155,8 @@ export function unawaitedError(problem: string): SqlError {
   return refusal('the commit', `the transaction ${problem}, so nothing was changed; ${advice}`)
 }
 
-export function warnOfUnawaited(): void {
-  const problem = 'a transaction has not awaited all of its statements'
-  warnOnce('KONTIKI_UNAWAITED_STATEMENT', `${problem}: ${advice}`)
-}
-
-function isFalsy({ use, mayFindNothing }: Statement): boolean {
-  if (use.settled === null || 'error' in use.settled) return false
-  const { value } = use.settled
-  return value === undefined ? mayFindNothing : !value
-}
-
-/** Returns the values, and everything in their arrays and plain objects, at any depth. */
-function partsOf(values: readonly unknown[]): Set<unknown> {
-  const parts = new Set(values)
-  for (const part of parts) {
-    if (!Array.isArray(part) && !isPlainObject(part)) continue
-    // Call no getter: reading a write's counters could make the transaction conflict.
-    for (const { value } of Object.values(Object.getOwnPropertyDescriptors(part))) parts.add(value)
-  }
-  return parts
+/** Whether a call is made for its result. The rows of a write are often left unused. */
+function isQuery(method: string, sql: unknown): boolean {
+  if (method === 'get') return true
+  return /^(all|values|table)$/.test(method) && typeof sql === 'string' && isRead(sql)
 }

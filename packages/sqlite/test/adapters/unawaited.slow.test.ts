@@ -9,7 +9,6 @@ import {
   open,
   surviveUnhandled,
   unchanged,
-  watchWarning,
 } from '../client/unawaited.ts'
 import { loadLibraries, type Untyped } from '../orm-libraries.ts'
 import { allSubjects, type Subject, wrapKysely } from './subjects.ts'
@@ -37,10 +36,8 @@ describe.each(withCallbacks)('with %s', (name, openSubject) => {
   const whole = { hasFailed: false, balances: [70, 130] }
   const nothing = { hasFailed: true, balances: unchanged }
 
-  test('a callback that awaits everything gets no warning', async () => {
-    const hasWarned = watchWarning()
+  test('a callback that awaits everything commits', async () => {
     expect(await transact((tx) => tx.transaction((own) => transfer(own, 30)))).toEqual(whole)
-    expect(hasWarned()).toBe(false)
   })
 
   test('an unawaited failure before an awaited statement fails the transaction', async () => {
@@ -77,8 +74,7 @@ describe.each(withCallbacks)('with %s', (name, openSubject) => {
   // Prisma refuses later statements only after the commit, and without a call to its adapter.
   if (name === 'Prisma') return
 
-  test('awaited work beside a nested transaction gets no warning', async () => {
-    const hasWarned = watchWarning()
+  test('awaited work beside a nested transaction commits', async () => {
     const outcome = await transact(async (tx) => {
       const short = () => tx.transaction((own) => own.all('SELECT 1'))
       const long = (own: Subject) => transfer(own, 5).then(() => transfer(own, 10))
@@ -86,15 +82,13 @@ describe.each(withCallbacks)('with %s', (name, openSubject) => {
       // With any driver, TypeORM confuses the savepoints of concurrent nested transactions.
       await Promise.all([short(), name.startsWith('TypeORM') ? long(tx) : tx.transaction(long)])
     })
-    expect([outcome, hasWarned()]).toEqual([whole, false])
+    expect(outcome).toEqual(whole)
   })
 
   test('the commit waits for a function that the callback has not awaited', async () => {
     surviveUnhandled()
-    const hasWarned = watchWarning()
     const { hasFailed, balances } = await transact(async (tx) => void transfer(tx, 30))
     expect({ hasFailed, balances }).toEqual(whole)
-    expect(hasWarned()).toBe(true)
   })
 
   test('a nested transaction waits for such a function too', async () => {

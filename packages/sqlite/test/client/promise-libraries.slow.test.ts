@@ -2,7 +2,7 @@
 import { beforeAll, describe, expect, test } from 'vitest'
 import { drizzle } from '../../src/drizzle.ts'
 import { loadLibraries, type Untyped } from '../orm-libraries.ts'
-import { addSql, balancesOf, open, watchWarning } from './unawaited.ts'
+import { addSql, balancesOf, open } from './unawaited.ts'
 
 let libraries: Untyped
 
@@ -52,8 +52,7 @@ describe.each(['db.transaction', 'Drizzle'])('in %s', (name) => {
     expect(await balancesOf(db)).toEqual([101, 100])
   }
 
-  test.each(Object.entries(combinations))('%s commits without a warning', async (_, combine) => {
-    const hasWarned = watchWarning()
+  test.each(Object.entries(combinations))('%s commits', async (_, combine) => {
     await transact(async (tx) => {
       for (const query of [
         () => tx.all(select),
@@ -64,14 +63,15 @@ describe.each(['db.transaction', 'Drizzle'])('in %s', (name) => {
         expect(await combine(libraries, query)).toEqual([result, result])
       }
     })
-    expect(hasWarned()).toBe(false)
   })
 
-  test('a query that a library has inspected can be awaited late, or never', () =>
+  test('a query that a library has received can be awaited late, or never', () =>
     transact(async (tx) => {
       const { ramda, rxjs } = libraries
-      const late = ramda.flatten([tx.all(select)])
-      await rxjs.firstValueFrom(rxjs.iif(() => true, tx.all(select), rxjs.from(tx.all(select))))
+      const late = ramda.flatten([tx.get('SELECT 1')])
+      const [first, second] = [tx.all(select), tx.all(select)].map((query) => rxjs.from(query))
+      await tx.get(select)
+      await rxjs.firstValueFrom(rxjs.iif(() => true, first, second))
       await Promise.all(late)
     }))
 })

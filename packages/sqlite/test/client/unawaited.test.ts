@@ -8,15 +8,7 @@ import { drizzle } from '../../src/drizzle.ts'
 import type { Database } from '../../src/index.ts'
 import type { Untyped } from '../orm-libraries.ts'
 import { requireDriver } from '../transactions/simulated.ts'
-import {
-  addSql,
-  balancesOf,
-  ignore,
-  open,
-  surviveUnhandled,
-  unchanged,
-  watchWarning,
-} from './unawaited.ts'
+import { addSql, balancesOf, ignore, open, surviveUnhandled, unchanged } from './unawaited.ts'
 
 beforeEach(requireDriver)
 
@@ -76,26 +68,59 @@ const rightPrograms: Record<string, Program> = {
   },
   'returns its last statement': ({ add }) => [add(1, -30), add(2, 30)][1],
   'is async, but awaits nothing': async ({ add }) => void [add(1, -30), add(2, 30)],
-  'tests for a row that exists': ({ add, find }) => void (find(1) && [add(1, -30), add(2, 30)]),
-  'returns the promises of empty results': ({ add, find }) => [add(1, -30), add(2, 30), find(8)],
-  'returns an earlier empty result': ({ add, find }) => [find(8), add(1, -30), add(2, 30)][0],
-  'looks for a column before it awaits the row': async ({ add, find }) => {
-    const row = find(1)
-    const id = row.id ?? (await row).id
-    await Promise.all([add(id, -30), add(2, 30)])
+  'awaits a query later': async ({ add, find }) => {
+    const [missing, row] = [find(8), find(1)]
+    await add(1, -30)
+    if (!(await missing)) await row.then(() => add(2, 30))
   },
-  'returns such promises in nested objects': ({ add, find }) => ({
-    reads: { missing: [find(8)] },
-    writes: [add(1, -30), add(2, 30)],
-  }),
-  'awaits its writes, but not a query that it turns out not to need': async ({ add, find }) => {
-    const fallback = find(8)
-    if (!(await find(1))) await fallback
+  'passes its statements to Promise.all': ({ add, find, list }) =>
+    Promise.all([find(8), add(1, -30), list(), add(2, 30)]),
+  'returns a query as its last statement': ({ add, find }) => [add(1, -30), add(2, 30), find(8)][2],
+  'returns queries from async functions': async ({ add, find }) => {
+    await Promise.all([1, 8].map(async (id) => find(id)))
     await Promise.all([add(1, -30), add(2, 30)])
+    return find(8)
   },
 }
 
 const wrongPrograms: Record<string, Program> = {
+  'tests for a row that exists': ({ add, find }) => void (find(1) && add(2, 30)),
+  'awaits its write, but not its check': async ({ add, find }) => {
+    if (find(9)) await add(2, 30)
+  },
+  'tests a list': async ({ add, list }) => {
+    if (!Array.isArray(list())) await add(2, 30)
+  },
+  'returns its check after a write': ({ add, find }) => [find(9), add(2, 30)][0],
+  'returns its check after an awaited write': async ({ add, find }) => {
+    const row = find(9)
+    if (row) await add(2, 30)
+    return row
+  },
+  'returns its check in an object': async ({ add, find }) => {
+    const row = find(9)
+    return { row, result: row && (await add(2, 30)) }
+  },
+  'counts rows, and returns them': async ({ list }) => {
+    const rows = list()
+    if (rows.length > 0) throw new Error('there are rows')
+    return rows
+  },
+  'counts rows, and awaits them later': async ({ add, list }) => {
+    const rows = list()
+    if (!rows.length) await add(2, 30)
+    await rows
+  },
+  'tests a column, and awaits the row next': async ({ add, find }) => {
+    const row = find(1)
+    if (row.balance < 500) throw new Error('the balance is too low')
+    await add((await row).id, 30)
+  },
+  'binds JSON, and awaits its statement later': async ({ find, set }) => {
+    const row = find(1)
+    await set(2, { balance: 1, note: JSON.stringify(row) })
+    await row
+  },
   'binds undefined': ({ find, set }) => void set(2, { balance: find(1).balance }),
   'binds NaN': ({ find, set }) => void set(2, { balance: find(1).balance + 1 }),
   'binds a text': ({ find, set }) => void set(2, { note: `from ${find(1)}` }),
@@ -136,13 +161,11 @@ const failingPrograms: Record<string, Program> = {
   'first, before one that is returned': ({ add }) => [add(1, -300), add(2, 300)][1],
 }
 
-describe.each(Object.entries(runners))('in %s', (name, run) => {
+describe.each(Object.entries(runners))('in %s', (_name, run) => {
   test.each(Object.entries(rightPrograms))('a callback that %s works', async (_, program) => {
     const db = open()
-    const hasWarned = watchWarning()
     await run(db, program)
     expect(await balancesOf(db)).toEqual([70, 130])
-    expect(hasWarned()).toBe(true)
   })
 
   test.each(Object.entries(wrongPrograms))('a callback that %s is refused', async (_, program) => {
@@ -171,7 +194,6 @@ describe.each(Object.entries(runners))('in %s', (name, run) => {
       const [missing, failing] = [find(9), add(1, -300)]
       expect(missing.subscribe).toBeUndefined()
       expect(missing).toBeInstanceOf(Promise)
-      expect(JSON.stringify({ missing })).toBe('{"missing":{}}')
       await add(2, 30)
       expect(await missing).toBeUndefined()
       await failing.catch(ignore)
@@ -181,7 +203,6 @@ describe.each(Object.entries(runners))('in %s', (name, run) => {
 
   test('a statement returns a native promise, which Node can trace and print', async () => {
     const db = open()
-    const hasWarned = watchWarning()
     const channel = tracingChannel('statements')
     channel.start.subscribe(ignore)
     onTestFinished(() => void channel.start.unsubscribe(ignore))
@@ -196,13 +217,16 @@ describe.each(Object.entries(runners))('in %s', (name, run) => {
       await Promise.prototype.then.call(adding, ignore)
     })
     expect(await balancesOf(db)).toEqual([100, 130])
-    expect(hasWarned()).toBe(name.includes('nested'))
   })
 })
 
 test('the commit of db.begin fails after an unawaited failure, or a mistaken promise', async () => {
   const db = open()
-  for (const program of [failingPrograms.last, wrongPrograms['binds undefined']]) {
+  for (const program of [
+    failingPrograms.last,
+    wrongPrograms['binds undefined'],
+    wrongPrograms['writes if a row exists'],
+  ]) {
     const tx = await db.begin()
     program?.(ofDatabase(tx))
     await expect(tx.commit()).rejects.toMatchObject({ outcome: 'notApplied' })
@@ -212,13 +236,23 @@ test('the commit of db.begin fails after an unawaited failure, or a mistaken pro
   expect(await balancesOf(db)).toEqual([70, 130])
 })
 
-test('a program can await an empty result after the commit of db.begin', async () => {
+test('a write needs no await, even if it returns rows', async () => {
   const db = open()
-  const tx = await db.begin()
-  const { add, find } = ofDatabase(tx)
-  const [missing] = [find(9), add(2, 30)]
-  await tx.commit()
-  expect([await missing, await balancesOf(db)]).toEqual([undefined, [100, 130]])
+  await db.transaction((tx) => {
+    void tx.all(`${addSql(1, -30)} RETURNING id`)
+    void tx.batch([{ sql: addSql(2, 20) }])
+    void tx.exec(addSql(2, 10))
+  })
+  expect(await balancesOf(db)).toEqual([70, 130])
+})
+
+test('the answer of a nested transaction of Drizzle must be awaited', async () => {
+  const db = open()
+  const checked = drizzleOn(db).transaction(async (tx: Untyped) => {
+    if (tx.transaction(async () => false)) await ofDrizzle(tx).add(2, 30)
+  })
+  await expect(checked).rejects.toMatchObject({ code: 'REFUSED' })
+  expect(await balancesOf(db)).toEqual(unchanged)
 })
 
 test('a raw query of Drizzle that has never run fails the transaction', async () => {
@@ -246,26 +280,20 @@ test('synchronous nested transactions of Drizzle keep their place among statemen
   expect(await balancesOf(db)).toEqual([10_012_345, 10_012_345])
 })
 
-test('a callback of Drizzle that awaits may leave a raw read unused, but no more', async () => {
+test('a callback of Drizzle that awaits must not leave a raw query unused', async () => {
   const db = open()
-  const hasWarned = watchWarning()
   const read = 'SELECT balance FROM accounts'
   const transact = (build: (tx: Untyped) => unknown) =>
     drizzleOn(db).transaction(async (tx: Untyped) => {
       build(tx)
       await ofDrizzle(tx).add(2, 30)
     })
-  await transact((tx) => tx.get(read))
-  expect(hasWarned()).toBe(true)
   for (const build of [
-    (tx: Untyped) => tx.get(read).balance,
-    (tx: Untyped) => ({ ...tx.get(read) }),
+    (tx: Untyped) => tx.get(read),
     (tx: Untyped) => tx.all(`${addSql(1, -30)} RETURNING id`),
   ])
     await expect(transact(build)).rejects.toThrow('has not awaited a raw query')
-  const branch = (tx: Untyped) => void (tx.get(read) && ofDrizzle(tx).add(2, 30))
-  await expect(drizzleOn(db).transaction(branch)).rejects.toThrow('has not awaited a raw query')
-  expect(await balancesOf(db)).toEqual([100, 130])
+  expect(await balancesOf(db)).toEqual(unchanged)
 })
 
 describe('a nested callback of Drizzle that waits for a later statement of the outer one', () => {

@@ -1,8 +1,7 @@
 /** Two accounts, and the process events that the tests of unawaited statements watch. */
-import { warnOnce } from 'kontiki/internal/library'
-import { expect, onTestFinished, vi } from 'vitest'
+import { expect, onTestFinished } from 'vitest'
 import type { Database } from '../../src/index.ts'
-import { SimulatedCopy, untilTestEnds } from '../transactions/simulated.ts'
+import { SimulatedCopy } from '../transactions/simulated.ts'
 
 const schema = `CREATE TABLE accounts (id INTEGER PRIMARY KEY,
     balance INTEGER CHECK (balance >= 0), note TEXT);
@@ -15,14 +14,6 @@ export const balancesOf = async (db: Database) =>
 export const addSql = (id: number, amount: number) =>
   `UPDATE accounts SET balance = balance + ${amount} WHERE id = ${id}`
 export const ignore = () => {}
-
-/** Returns a function that tells whether the warning has been emitted since this call. */
-export function watchWarning(): () => boolean {
-  const spy = untilTestEnds(vi.spyOn(process, 'emitWarning')).mockImplementation(ignore)
-  // The process forgets its earlier warnings after a thousand others.
-  for (let i = 0; i < 1000; i++) warnOnce('TEST', `${Math.random()}`)
-  return () => spy.mock.calls.some(([, how]) => Object(how).code === 'KONTIKI_UNAWAITED_STATEMENT')
-}
 
 /** Acts as a server that only logs unhandled rejections. */
 export function surviveUnhandled(): void {

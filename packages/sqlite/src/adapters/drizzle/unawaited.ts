@@ -4,14 +4,9 @@
  */
 import { isAsyncFunction } from 'node:util/types'
 import type { CallClock } from 'kontiki/internal/library'
-import { StatementUse } from '../../client/statement-use.ts'
-import {
-  UnawaitedStatements,
-  unawaitedError,
-  warnOfUnawaited,
-} from '../../client/unawaited-statements.ts'
+import { UnawaitedStatements, unawaitedError } from '../../client/unawaited-statements.ts'
 import { refusal } from '../../engine/errors.ts'
-import { firstWordOf, isRead } from '../../engine/sql-text.ts'
+import { isRead } from '../../engine/sql-text.ts'
 
 const statementMethods = ['run', 'all', 'get', 'values'] as const
 
@@ -26,7 +21,9 @@ interface RawQuery {
 
 interface Transaction extends Methods<RawQuery> {
   /** The session through which Drizzle's query builders run their statements. */
-  readonly session: { prepareQuery(...all: unknown[]): Methods<Promise<unknown>> }
+  readonly session: {
+    prepareQuery(query: { sql: string }, ...rest: unknown[]): Methods<Promise<unknown>>
+  }
 }
 
 /** The promises of the statements that the callback on the stack has started. */
@@ -36,7 +33,9 @@ export class DrizzleCallback {
   readonly #statements: UnawaitedStatements
   readonly #outer: DrizzleCallback | undefined
   /** The raw queries that have neither run, nor become a part of another query. */
-  readonly #unusedQueries = new Map<RawQuery, StatementUse>()
+  readonly #unusedQueries = new Set<RawQuery>()
+  /** The raw queries that have been treated as promises, as by RxJS before it subscribes. */
+  readonly #recognizedQueries = new WeakSet<RawQuery>()
   /** Whether a callback that is not `async` is on the stack. */
   #isInSynchronousCall = false
   /** Resolves after the synchronous nested transactions that this call has begun so far. */
@@ -61,11 +60,8 @@ export class DrizzleCallback {
       // A returned query builder runs only now, and must not overtake the waiting statements.
       if (!(returned instanceof Promise)) await this.#nestedEnded
       const result = await this.#statements.afterCallback(returned)
-      for (const [query, use] of this.#unusedQueries) {
-        if (this.#wasNeeded(query, use))
-          throw unawaitedError('has not awaited a raw query, which therefore has not run')
-        warnOfUnawaited()
-      }
+      if ([...this.#unusedQueries].some((query) => this.#wasNeeded(query)))
+        throw unawaitedError('has not awaited a raw query, which therefore has not run')
       if (!this.#hasUndoneOverlap) return result
       const problem = 'the rollback of a nested transaction has undone statements of the outer one'
       throw refusal('the commit', `${problem}; await each nested transaction before you go on`)
@@ -120,17 +116,14 @@ export class DrizzleCallback {
     }
   }
 
-  #watch<Value>(running: Promise<Value>, mayFindNothing = false): Promise<Value> {
-    const promise = this.#statements.watch(running, mayFindNothing)
+  #watch<Value>(running: Promise<Value>, method?: string, sql?: string): Promise<Value> {
+    const promise = this.#statements.watch(running, method, sql)
     startedInCall?.add(promise)
     return promise
   }
 
-  /** A callback that awaits its statements may build a read that it turns out not to need. */
-  #wasNeeded(query: RawQuery, use: StatementUse): boolean {
-    if (this.#statements.hasAwaitedNothing || use.mistake === 'evident') return true
-    const { sql } = query.getQuery()
-    return !/^(select|with)$/.test(firstWordOf(sql)) || !isRead(sql)
+  #wasNeeded(query: RawQuery): boolean {
+    return !this.#recognizedQueries.has(query) || !isRead(query.getQuery().sql)
   }
 
   #watchBuilders({ session }: Transaction): void {
@@ -139,7 +132,7 @@ export class DrizzleCallback {
       const prepared = prepareQuery(...all)
       for (const name of statementMethods) {
         const start = prepared[name].bind(prepared)
-        prepared[name] = (...values) => this.#watch(start(...values), name === 'get')
+        prepared[name] = (...values) => this.#watch(start(...values), name, all[0].sql)
       }
       return prepared
     }
@@ -151,11 +144,17 @@ export class DrizzleCallback {
       tx[name] = (...all) => {
         const query = build(...all)
         const { execute, getSQL } = query
-        const inherited = Object.create(Object.getPrototypeOf(query))
-        this.#unusedQueries.set(query, new StatementUse(query, this.#statements.count, inherited))
+        const then = Reflect.get(query, 'then')
+        this.#unusedQueries.add(query)
+        Object.defineProperty(query, 'then', {
+          get: () => {
+            this.#recognizedQueries.add(query)
+            return then
+          },
+        })
         query.execute = () => {
           this.#unusedQueries.delete(query)
-          return this.#watch(execute(), name === 'get')
+          return this.#watch(execute(), name)
         }
         query.getSQL = () => {
           this.#unusedQueries.delete(query)
