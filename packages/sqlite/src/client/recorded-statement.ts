@@ -5,6 +5,7 @@
  */
 import { inspect } from 'node:util'
 import type { Call, Correction, Recorded } from '../engine/commands.ts'
+import { refusal } from '../engine/errors.ts'
 import type { PackedTable } from '../engine/values.ts'
 
 export const counters = ['changes', 'lastInsertRowid'] as const
@@ -52,8 +53,13 @@ export class RecordedStatement {
   }
 
   /** Turns the counters of a result into properties that notice when they are read. */
-  watch<Result extends object>(result: Result): Result {
-    return withGetters(result, counters, (name) => this.read(name))
+  watch<Result extends object>(result: Result, isCommitUnderWay: () => boolean): Result {
+    return withGetters(result, counters, (name) => {
+      if (this.#isCounterRead[name] || !isCommitUnderWay()) return this.read(name)
+      const reason =
+        'the commit can still change it; read it before the commit, or await the commit'
+      throw refusal(`the first read of ${name} during a commit`, reason)
+    })
   }
 }
 
