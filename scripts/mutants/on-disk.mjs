@@ -104,11 +104,11 @@ export const mutantsOfTransactions = [
     tests,
   },
   {
-    name: 'outer-write-repeated',
+    name: 'outer-write-survives-rollback',
     file: `${sqlite}/client/outer-writes.ts`,
-    replace: 'if (run.earlier !== null) {',
-    by: 'if (false) {',
-    bug: 'a write on db is applied again with each run of the callback',
+    replace: 'if (run === undefined) return',
+    by: 'return',
+    bug: 'a write on db inside a callback commits on its own',
     tests,
   },
   {

@@ -242,8 +242,6 @@ export const processWarnings: Advice = {
   KONTIKI_SLOW_IMPORT: `A step of \`db.import\` has taken five seconds. If a member warns with
     \`DISK_FULL\`, free the space that the message names, and the import continues.`,
   KONTIKI_LONG_WRITE: 'A write to the database has run for 30 seconds, and delays later writes.',
-  KONTIKI_WRITE_OUTSIDE_TRANSACTION: `The callback of a transaction has written on db. That write
-    is not rolled back. Run it on tx, or after the transaction.`,
   KONTIKI_INEXACT_CHANGES: `A write uses the SQL function changes(), whose result can be wrong until
     all members are up and run release 0.7 or later. Finish the upgrade, and start all members.`,
   KONTIKI_FULL_TEXT_ROWID: `In a transaction, last_insert_rowid() is 0 after a write to an FTS3 or
@@ -259,12 +257,8 @@ export const processWarnings: Advice = {
   KONTIKI_UNKNOWN_SQLITE: `Kontiki does not understand the bytecode of this version of SQLite, so
     statements are slower. Upgrade Kontiki, or use an earlier version of Node.js or
     better-sqlite3.`,
-  KONTIKI_UNAWAITED_STATEMENT: `A transaction has not awaited all of its statements. Make its
-    callback async, and await each statement.`,
   KONTIKI_TASK_CLOCK: `The last run of a task is dated in the future, so the task waits until that
     time. Keep the clocks of all instances in sync. See [Clocks](../guide/tasks.md#clocks).`,
-  KONTIKI_READ_DURING_COMMIT: `The program has first read changes or lastInsertRowid during a
-    commit, and has received an outdated value. Read it before or after the commit.`,
   KONTIKI_RESTRICTED_DEFINITION: `Some statements that use a new view, default or trigger will be
     refused. The message names them. Change the definition, or avoid those statements.`,
   KONTIKI_SQLITE_VERSIONS: `The members have different builds of SQLite. Finish the upgrade, so

@@ -28,6 +28,7 @@ export class OrmConnection {
   readonly #migrations: MigrationScope
   readonly #settings: ConnectionSettings
   #transaction: Promise<OrmTransaction> | null = null
+  #hasSentCommit = false
   #lastStatement: Promise<unknown> = Promise.resolve()
 
   constructor(session: Session, migrations: MigrationScope, settings: ConnectionSettings = {}) {
@@ -68,12 +69,23 @@ export class OrmConnection {
 
   async begin(): Promise<void> {
     if (this.#transaction !== null) throw alreadyOpenError()
+    this.#hasSentCommit = false
     const owner = this.#migrations.current ?? this.#session
     this.#transaction = this.#lastStatement.then(() => owner.begin())
     await this.#transaction.catch((error) => {
       this.#transaction = null
       throw error
     })
+  }
+
+  /** Runs the callback of its transaction, and waits for the statements that it has started. */
+  runCallback(callback: () => unknown, isNested = false): Promise<unknown> {
+    const run = async (): Promise<unknown> => {
+      const result = await callback()
+      await this.drain(isNested)
+      return result
+    }
+    return this.#session.outerWrites.watch(run, () => this.inTransaction && !this.#hasSentCommit)
   }
 
   /** Waits for the statements of its transaction that the program has not awaited. */
@@ -85,6 +97,7 @@ export class OrmConnection {
   async commit(): Promise<void> {
     if (this.#transaction === null)
       throw new SqlError('SQLITE_ERROR', 'cannot commit - no transaction is active')
+    this.#hasSentCommit = true
     await (await this.#transaction).commit()
     this.#transaction = null
   }

@@ -1,74 +1,64 @@
 /**
- * Finds the writes that the callback of a transaction makes on `db` instead of `tx`. No rollback
- * undoes such a write, so a callback that runs again must not apply the write again.
+ * Refuses the writes that the callback of a transaction makes on the database or the ORM, instead
+ * of on the transaction. No rollback would undo such a write.
  */
 import { AsyncLocalStorage } from 'node:async_hooks'
-import { createHash, randomUUID } from 'node:crypto'
-import { warnOnce } from 'kontiki/internal/library'
-import { refusal } from '../engine/errors.ts'
-
-/** The results of a transaction callback's writes on `db`, by the hash of their command. */
-export type WriteResults = Map<string, Promise<unknown>[]>
+import { refusal, type SqlError } from '../engine/errors.ts'
 
 interface CallbackRun {
-  readonly written: WriteResults
-  /** The results of earlier attempts' writes that this attempt has not repeated yet, if any. */
-  readonly earlier: WriteResults | null
-  /** In a nested transaction: the run of the enclosing transaction's callback. */
+  /** The run of the callback that has begun this transaction, if any. */
   readonly outer: CallbackRun | undefined
-  isOver: boolean
+  isOpen: () => boolean
+  refused: SqlError | null
 }
 
-const advice = 'run the statement on tx, or after the transaction'
+const hasEnded = (): boolean => false
+
+const advice =
+  "no rollback would undo it; run it on the callback's transaction (tx, trx or manager, or the " +
+  'option transaction of Sequelize), or after the transaction'
 
 export class OuterWrites {
   readonly #currentRun = new AsyncLocalStorage<CallbackRun>()
-  /** The key for `warnOnce`, so that each database warns once. */
-  readonly #warningKey = randomUUID()
   #runningCallbacks = 0
 
-  /** Runs one attempt of a transaction's callback. All attempts record writes in `written`. */
+  /**
+   * Runs a transaction's callback. If a write is refused, this fails too, because the callback may
+   * not await that write. `isOpen` must be false once the callback has begun a commit or rollback.
+   */
   async watch<Result>(
-    written: WriteResults,
     callback: () => Result | PromiseLike<Result>,
+    isOpen: () => boolean = () => true,
   ): Promise<Result> {
-    const copies = [...written].map(([hash, results]) => [hash, results.toReversed()] as const)
-    const earlier = written.size > 0 ? new Map(copies) : null
-    const outer = this.#currentRun.getStore()
-    const run = { written, earlier, outer: outer?.isOver ? undefined : outer, isOver: false }
+    const run: CallbackRun = { outer: this.#openRun, isOpen, refused: null }
     this.#runningCallbacks += 1
     try {
-      return await this.#currentRun.run(run, callback)
+      const result = await this.#currentRun.run(run, callback)
+      if (run.refused !== null && isOpen()) throw run.refused
+      return result
     } finally {
-      run.isOver = true
+      run.isOpen = hasEnded
       // Before Node 24, an enabled AsyncLocalStorage slows down every promise of the process.
       if (--this.#runningCallbacks === 0) this.#currentRun.disable()
     }
   }
 
-  /** Sends a write. If an earlier attempt of the callback sent it, returns that result instead. */
-  once(command: Uint8Array, send: () => Promise<unknown>): Promise<unknown> {
-    const run = this.#currentRun.getStore()
-    if (run?.isOver === false) {
-      const problem = 'a write on db inside db.transaction is no part of it, and waits for it'
-      warnOnce('KONTIKI_WRITE_OUTSIDE_TRANSACTION', `${problem}: ${advice}`, this.#warningKey)
-    }
-    return sendOnce(run, command, send)
+  /** Whether the caller is part of the callback of an open transaction. */
+  get isInCallback(): boolean {
+    return this.#openRun !== undefined
   }
-}
 
-function sendOnce(
-  run: CallbackRun | undefined,
-  command: Uint8Array,
-  send: () => Promise<unknown>,
-): Promise<unknown> {
-  if (run === undefined || run.isOver) return send()
-  const hash = createHash('sha256').update(command).digest('base64')
-  if (run.earlier !== null) {
-    const reason = `the callback runs again after a conflict, and has already written; ${advice}`
-    return run.earlier.get(hash)?.pop() ?? Promise.reject(refusal('another write on db', reason))
+  /** Throws if the caller, which is about to write, is part of a transaction's callback. */
+  check(): void {
+    const run = this.#openRun
+    if (run === undefined) return
+    run.refused = refusal('a write outside the transaction whose callback makes it', advice)
+    throw run.refused
   }
-  const result = sendOnce(run.outer, command, send)
-  if (!run.written.get(hash)?.push(result)) run.written.set(hash, [result])
-  return result
+
+  get #openRun(): CallbackRun | undefined {
+    let run = this.#currentRun.getStore()
+    while (run !== undefined && !run.isOpen()) run = run.outer
+    return run
+  }
 }

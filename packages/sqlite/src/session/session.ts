@@ -1,7 +1,8 @@
 /** The session that all ORM adapters use to begin transactions and to run single statements. */
 import type { OperationSettings } from 'kontiki'
 import { type CallClock, paceMethods, warnOnce } from 'kontiki/internal/library'
-import { type Database, writeInSteps } from '../client/database.ts'
+import { type Database, outerWritesOf, writeInSteps } from '../client/database.ts'
+import type { OuterWrites } from '../client/outer-writes.ts'
 import { type BatchStatement, clockOf } from '../client/statements.ts'
 import {
   foreignKeysOf,
@@ -18,6 +19,7 @@ import {
   readsForeignKeys,
 } from '../engine/pragma.ts'
 import { isRead, tokensOf } from '../engine/sql-text.ts'
+import { parseSavepoint } from '../engine/transaction-commands.ts'
 import type { Params, Table } from '../engine/values.ts'
 import { OrmKeys } from '../foreign-keys/orm-keys.ts'
 import type { StreamKeys } from '../foreign-keys/stream-keys.ts'
@@ -61,6 +63,10 @@ export class Session<Keys extends OrmKeys | StreamKeys = OrmKeys> {
     this.#db = db
     this.#settings = settings
     this.foreignKeys = foreignKeys
+  }
+
+  get outerWrites(): OuterWrites {
+    return outerWritesOf(this.#db)
   }
 
   /** Returns a session for one connection of this ORM object. */
@@ -203,6 +209,12 @@ export async function prepareRebuild(transaction: Queryable): Promise<void> {
 /** Waits for the statements that a program has not awaited. Call it before the ORM commits. */
 export async function drainStatements(transaction: object | null): Promise<void> {
   if (transaction !== null) await unawaitedOf(transaction)?.drain()
+}
+
+/** Throws unless a statement may run in a transaction that the program has declared read-only. */
+export function checkReadOnly(sql: string): void {
+  if (parseSavepoint(sql) !== null || parseForeignKeys(sql) !== null || isRead(sql)) return
+  throw refusal('a write in a read-only transaction', 'begin the transaction without that mode')
 }
 
 export function alreadyOpenError(): SqlError {

@@ -131,7 +131,7 @@ describe.each(['a member', 'a client'])('a transaction of %s', (kind) => {
     let runs = 0
     const overtaken = async (tx: InteractiveTransaction) => {
       await increment(tx)
-      if (++runs === 1) await db.run('UPDATE one SET n = n + 10')
+      if (++runs === 1) await other.run('UPDATE one SET n = n + 10')
     }
     await db.transaction(overtaken, { holdMs: 100 })
     expect([runs, await other.get('SELECT n FROM one')]).toEqual([2, { n: 12 }])

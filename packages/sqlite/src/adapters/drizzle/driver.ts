@@ -74,7 +74,8 @@ export function openDrizzle<Schema extends Record<string, unknown>>(
       open(execute).transaction((tx) => {
         tx.transaction = (inner) =>
           callback.nest(inner, () => transaction.nest((nested) => runIn(nested, callback)(inner)))
-        return callback.run(work, withObjectRows(proxy, tx, execute, config))
+        const run = () => callback.run(work, withObjectRows(proxy, tx, execute, config))
+        return outer ? run() : session.outerWrites.watch(run, transaction.isOpen)
       }, options)
   }
   orm.transaction = (...all) => runIn(new DrizzleTransaction(() => session.begin()))(...all)

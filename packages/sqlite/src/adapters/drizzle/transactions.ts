@@ -31,6 +31,8 @@ export class DrizzleTransaction {
     this.#outermost = outermost ?? this
   }
 
+  readonly isOpen = (): boolean => this.#outermost.#handle !== null
+
   /** Runs a statement, which may be Drizzle's `begin`, `commit` or `rollback`. */
   async table(sql: string, params?: Params): Promise<Table> {
     const control = transactionControl(sql)

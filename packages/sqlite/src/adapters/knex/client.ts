@@ -43,6 +43,7 @@ interface KnexQuery {
 
 interface KnexTransaction {
   readonly isolationLevel?: string
+  readonly readOnly?: boolean
   readonly transactor: { readonly executionPromise: Promise<unknown> }
   /** Starts an outermost transaction. */
   begin(connection: Connection): Promise<unknown>
@@ -51,7 +52,10 @@ interface KnexTransaction {
 }
 
 /** The callback of a transaction. If it returns a promise, Knex ends the transaction after it. */
-type KnexCallback = (transactor: { readonly client: KnexClient; isCompleted(): boolean }) => unknown
+type KnexCallback = (transactor: {
+  isCompleted(): boolean
+  rollback(error: unknown): unknown
+}) => unknown
 
 interface KnexCompiler {
   readonly single: { readonly lock?: string }
@@ -131,9 +135,15 @@ function extendClient(
 
     override transaction(callback: KnexCallback, ...rest: unknown[]): KnexTransaction {
       const [, outer] = rest
-      const drained = withDrain(callback, Boolean(outer))
-      const transaction = withCommitErrors(super.transaction(drained, ...rest))
-      return readCommitted ? withReadCommitted(transaction, queryLimits) : transaction
+      const watched: KnexCallback = (transactor) =>
+        runCallback(
+          connections.get(transaction) as Connection,
+          callback,
+          transactor,
+          Boolean(outer),
+        )
+      const transaction = withCommitErrors(super.transaction(watched, ...rest))
+      return withModes(transaction, readCommitted ? queryLimits : null)
     }
 
     override queryCompiler(...all: unknown[]): KnexCompiler {
@@ -195,18 +205,27 @@ async function runQuery(
   })
 }
 
+/** The connection of each transaction, from its BEGIN or SAVEPOINT on. */
+const connections = new WeakMap<KnexTransaction, Connection>()
+
 /** Makes a callback end after its unawaited statements. Knex would refuse them after the commit. */
-function withDrain(callback: KnexCallback, isNested: boolean): KnexCallback {
-  return (transactor) => {
+function runCallback(
+  connection: Connection,
+  callback: KnexCallback,
+  transactor: Parameters<KnexCallback>[0],
+  isNested: boolean,
+): unknown {
+  let endsByHand = false
+  const run = async (): Promise<unknown> => {
     const returned = callback(transactor)
-    if (typeof Object(returned).then !== 'function') return returned
-    return Promise.resolve(returned).then(async (result) => {
-      // The client of a transaction always returns the same connection.
-      if (!transactor.isCompleted())
-        await (await transactor.client.acquireConnection()).drain(isNested)
-      return result
-    })
+    endsByHand = typeof Object(returned).then !== 'function'
+    if (endsByHand) return
+    const result = await returned
+    if (!transactor.isCompleted()) await connection.drain(isNested)
+    return result
   }
+  const ended = connection.session.outerWrites.watch(run, () => connection.inTransaction)
+  return endsByHand ? void ended.catch((error) => transactor.rollback(error)) : ended
 }
 
 /** Makes `commit()` reject if COMMIT fails or follows a rollback. Knex's own would resolve. */
@@ -214,6 +233,7 @@ function withCommitErrors(transaction: KnexTransaction): KnexTransaction {
   const query = transaction.query.bind(transaction)
   let firstEnd: 1 | 2 | undefined
   transaction.query = (connection, sql, status, value) => {
+    connections.set(transaction, connection)
     firstEnd ??= status
     const sent = query(connection, sql, status, value)
     if (status !== 1) return sent
@@ -229,15 +249,20 @@ function withCommitErrors(transaction: KnexTransaction): KnexTransaction {
   return transaction
 }
 
-/** Makes a transaction READ COMMITTED, unless the program has asked for a higher level. */
-function withReadCommitted(
+/**
+ * Applies `readOnly`. With `earlyLimits`, the transaction is READ COMMITTED, unless the program has
+ * asked for a higher level.
+ */
+function withModes(
   transaction: KnexTransaction,
-  limits: OperationSettings,
+  earlyLimits: OperationSettings | null,
 ): KnexTransaction {
-  // Knex's own method would warn that SQLite ignores `isolationLevel`.
+  // Knex's own method would warn that SQLite ignores both modes.
   transaction.begin = (connection) => {
-    const { isolationLevel = 'read committed' } = transaction
-    if (/^read (un)?committed$/.test(isolationLevel)) connection.allowEarlyQueries(limits)
+    const { isolationLevel = 'read committed', readOnly = false } = transaction
+    if (earlyLimits !== null && /^read (un)?committed$/.test(isolationLevel))
+      connection.allowEarlyQueries(earlyLimits)
+    connection.isReadOnly = readOnly
     return transaction.query(connection, 'BEGIN;')
   }
   return transaction

@@ -9,6 +9,7 @@ import { isRead } from '../../engine/sql-text.ts'
 import { parseSavepoint } from '../../engine/transaction-commands.ts'
 import type { Params, Table } from '../../engine/values.ts'
 import {
+  checkReadOnly,
   drainStatements,
   migrationSettings,
   noResult,
@@ -60,6 +61,8 @@ const idempotentRewrites: readonly (readonly [RegExp, string])[] = [
 export class Connection extends HookConnection {
   /** Knex sets this property while one of its transactions has the connection. */
   declare readonly __knexTxId?: string
+  /** Applies to the open transaction. */
+  isReadOnly = false
   /** `announced`: BEGIN is delayed until the first statement shows whether this is a migration. */
   #state: 'idle' | 'announced' | Promise<OpenTransaction> = 'idle'
   /** Set by a raw COMMIT or ROLLBACK, which Knex does not notice. True means committed. */
@@ -71,6 +74,10 @@ export class Connection extends HookConnection {
   readonly #earlyQueries = new Set<Promise<Table>>()
   /** Counts what must follow those queries: statements under the lock, commits and rollbacks. */
   #laterSteps = 0
+
+  get inTransaction(): boolean {
+    return this.#state !== 'idle'
+  }
 
   /** Makes the next transaction READ COMMITTED. `limits` apply to its queries before the lock. */
   allowEarlyQueries(limits: OperationSettings): void {
@@ -96,6 +103,7 @@ export class Connection extends HookConnection {
       if (!mayContinue) throw refusal('this call', 'its transaction has ended')
     }
     if (this.#state === 'idle') return (await this.ready()).table(sql, params, limits)
+    if (this.isReadOnly) checkReadOnly(sql)
     if (this.#state === 'announced') {
       if (this.#earlyLimits !== null && needsNoLock(sql))
         return this.#queryEarly(sql, params, this.#earlyLimits)
@@ -164,6 +172,7 @@ export class Connection extends HookConnection {
     const state = this.#state
     this.#state = 'idle'
     this.#earlyLimits = null
+    this.isReadOnly = false
     this.#laterSteps += 1
     if (typeof state !== 'string') {
       // A rollback ignores a failed BEGIN, which the first statement has already reported.

@@ -12,7 +12,7 @@ interface Transaction {
 }
 
 interface Connection {
-  drain?(): Promise<void>
+  runCallback?(callback: () => unknown): Promise<unknown>
 }
 
 type Callback = (transaction: Transaction) => unknown
@@ -42,7 +42,6 @@ export function withDrainedCallbacks<Adapter>(kysely: object, adapter: Adapter):
 async function callAndDrain(callback: Callback, transaction: Transaction): Promise<unknown> {
   // Give the connection back at once, because the statements wait for it.
   const connection = await transaction.getExecutor().provideConnection(async (own) => own)
-  const result = await callback(transaction)
-  await connection.drain?.()
-  return result
+  const run = () => callback(transaction)
+  return await (connection.runCallback?.(run) ?? run())
 }

@@ -13,6 +13,7 @@ import { type AdapterSettings, adapterSettings, bind } from '../../session/bindi
 import {
   alreadyOpenError,
   checkDatabase,
+  checkReadOnly,
   drainStatements,
   migrationSettings,
   migratorTimeout,
@@ -107,7 +108,8 @@ export function kyselyDialect<Adapter, Introspector, Compiler, Kysely>(
       ...{ init: nothing, destroy: nothing },
       acquireConnection: async () => new Connection(kysely, session, nativeValues),
       releaseConnection: async (connection?: object) => (connection as Connection)?.release(),
-      beginTransaction: (connection) => (connection as Connection).begin(),
+      beginTransaction: (connection, mode?: { readonly accessMode?: string }) =>
+        (connection as Connection).begin(mode?.accessMode === 'read only'),
       commitTransaction: (connection) => (connection as Connection).commit(),
       rollbackTransaction: (connection) => (connection as Connection).rollback(),
       savepoint: onSavepoint('SAVEPOINT'),
@@ -132,6 +134,7 @@ class Connection implements KyselyConnection {
   #migrationRecord: MigrationRecord | null = null
   /** The number of open transactions that a migration has begun itself. */
   #innerDepth = 0
+  #isReadOnly = false
   /** Whether foreign keys were off when the Migrator took its lock. */
   #hadKeysOff = false
   /** Set if the cluster does not support transactions yet, so that the Migrator got no lock. */
@@ -150,6 +153,7 @@ class Connection implements KyselyConnection {
   async executeQuery<Shape>(query: KyselyQuery) {
     const [sql, params] = bind(query.sql, query.parameters, this.#nativeValues)
     if (this.#notActiveError !== null && !isRead(sql)) throw this.#notActiveError
+    if (this.#isReadOnly) checkReadOnly(sql)
     const limits = precedesLock(query.sql, query.parameters) ? migratorTimeout : undefined
     const table = await (this.#migrationRecord === null
       ? this.#table(sql, params, limits)
@@ -167,22 +171,28 @@ class Connection implements KyselyConnection {
     await (this.#transaction?.exec(sql) ?? this.#table(sql))
   }
 
-  async begin(): Promise<void> {
+  async begin(isReadOnly = false): Promise<void> {
     if (this.#migrationRecord !== null) {
       this.#innerDepth += 1
+      this.#isReadOnly = isReadOnly
       return this.exec('SAVEPOINT kontiki_inner')
     }
     if (this.#transaction !== null) throw alreadyOpenError()
     this.#transaction = await this.#session.begin()
+    this.#isReadOnly = isReadOnly
   }
 
-  /** Waits for the statements of its transaction that the program has not awaited. */
-  drain(): Promise<void> {
-    return drainStatements(this.#transaction)
+  /** Runs the callback of its transaction, and waits for the statements that it has started. */
+  runCallback(callback: () => unknown): Promise<unknown> {
+    return this.#session.outerWrites.watch(async () => {
+      const result = await callback()
+      await drainStatements(this.#transaction)
+      return result
+    })
   }
 
   async commit(): Promise<void> {
-    await this.drain()
+    await drainStatements(this.#transaction)
     await (this.#migrationRecord === null ? this.#end('commit') : this.#releaseInner())
   }
 
@@ -195,6 +205,7 @@ class Connection implements KyselyConnection {
   async #releaseInner(): Promise<void> {
     await this.exec('RELEASE kontiki_inner')
     this.#innerDepth -= 1
+    this.#isReadOnly = false
   }
 
   /** Releases the connection. Later statements go to the ended transaction, which refuses them. */
@@ -234,6 +245,7 @@ class Connection implements KyselyConnection {
     this.#endedTransaction = this.#transaction ?? this.#endedTransaction
     await this.#endedTransaction?.[how]()
     this.#transaction = null
+    this.#isReadOnly = false
   }
 
   async #table(sql: string, params?: Params, limits?: OperationSettings): Promise<Table> {

@@ -98,11 +98,8 @@ class UnusableDatabase {
 function drainAfterCallbacks(sequelize: Sequelize): void {
   const withDrain = (callback: unknown): unknown => {
     if (typeof callback !== 'function') return callback
-    return async (transaction: Transaction) => {
-      const result = await callback(transaction)
-      await transaction.connection.drain(Boolean(transaction.parent))
-      return result
-    }
+    return (transaction: Transaction) =>
+      transaction.connection.runCallback(() => callback(transaction), Boolean(transaction.parent))
   }
   function value(this: Sequelize, ...all: unknown[]): unknown {
     // Look the method up at each call, because tools patch the prototype.

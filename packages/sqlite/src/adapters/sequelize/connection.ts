@@ -100,8 +100,8 @@ export class SequelizeConnection {
     return this.#connection.prepareRebuild()
   }
 
-  drain(isNested: boolean): Promise<void> {
-    return this.#connection.drain(isNested)
+  runCallback(callback: () => unknown, isNested: boolean): Promise<unknown> {
+    return this.#connection.runCallback(callback, isNested)
   }
 
   refuseCommit(error: Error): void {

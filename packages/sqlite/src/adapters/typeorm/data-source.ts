@@ -7,7 +7,7 @@ import { checkDatabase, openSession } from '../../session/session.ts'
 import { MigrationScope } from '../migration-scope.ts'
 import { betterSqlite3, sqlite3 } from '../native-drivers.ts'
 import { OrmConnection } from '../orm-connection.ts'
-import { markStartsOfCallbacks, type TransactionStarter } from './nesting.ts'
+import { type TransactionStarter, watchCallbacks } from './nesting.ts'
 import {
   type RunnerClass,
   type RunnerClasses,
@@ -220,7 +220,7 @@ function dataSourceClass(
     override createEntityManager(runner?: object): EntityMerger & TransactionStarter {
       const manager = super.createEntityManager(runner)
       mergeTemporaryIds(manager)
-      if (runner) markStartsOfCallbacks(manager)
+      watchCallbacks(manager)
       return manager
     }
   }

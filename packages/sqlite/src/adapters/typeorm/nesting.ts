@@ -16,13 +16,21 @@ export interface TransactionStarter {
 /** True only during the synchronous part of `EntityManager.transaction`, which calls the start. */
 let isStartOfCallback = false
 
-/** Lets a runner recognize the starts that its manager makes for a callback. */
-export function markStartsOfCallbacks(manager: TransactionStarter): void {
+interface CallbackManager {
+  readonly queryRunner: { runCallback(callback: () => unknown): unknown }
+}
+
+/** Lets a runner recognize the starts that a manager makes for a callback, and run the callback. */
+export function watchCallbacks(manager: TransactionStarter): void {
   const transaction = manager.transaction.bind(manager)
+  const throughRunner = (given: unknown): unknown =>
+    typeof given === 'function'
+      ? (own: CallbackManager) => own.queryRunner.runCallback(() => given(own))
+      : given
   manager.transaction = (...all) => {
     isStartOfCallback = true
     try {
-      return transaction(...all)
+      return transaction(...all.map(throughRunner))
     } finally {
       isStartOfCallback = false
     }

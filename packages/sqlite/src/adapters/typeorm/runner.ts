@@ -82,6 +82,10 @@ export function runnerClass(Base: RunnerClass, context: RunnerContext): RunnerCl
       return isStructured ? result : result.raw
     }
 
+    runCallback(callback: () => unknown): unknown {
+      return this.transactionDepth > 1 ? callback() : this.#connection.runCallback(callback)
+    }
+
     override startTransaction(isolationLevel?: string): Promise<void> {
       return this.#levels.start(() => super.startTransaction(isolationLevel))
     }
