@@ -9,7 +9,7 @@
  * those without an authority.
  */
 
-import { constants, createPrivateKey, X509Certificate } from 'node:crypto'
+import { constants, createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto'
 import { isIP, type Socket } from 'node:net'
 import {
   checkServerIdentity as checkHost,
@@ -305,6 +305,7 @@ export class Credentials {
     const content = Object.values(texts).join('\0')
     if (content === this.#loadedFiles?.content) return
     const authorities = texts.ca === undefined ? [] : parseCertificates(caFile, texts.ca)
+    if (texts.key !== undefined) requireMatchingKey(this.#files, chain, texts.key)
     if (this.provesNames) this.#checkClusterCertificate(chain, authorities)
     const ca = texts.ca && trustedPem(texts.ca, authorities)
     const options = { ...texts, ca, ...strict, ...rules?.options }
@@ -319,7 +320,6 @@ export class Credentials {
     try {
       const clusterId = this.provesNames ? clusterOf(chain[0]?.toLegacyObject() ?? {}) : ''
       const context = createSecureContext(options)
-      requireMatchingKey(chain[0], texts.key)
       const usesSystem = options.ca === undefined && rules?.checksServers === true
       this.#loadedFiles = {
         clusterId,
@@ -329,7 +329,7 @@ export class Credentials {
         context: usesSystem ? null : context,
       }
     } catch (error) {
-      throw certificateError(`${keyFile} must be the key of ${certFile} (${systemCode(error)})`)
+      throw certificateError(`cannot use ${keyFile} with ${certFile} (${systemCode(error)})`)
     }
   }
 
@@ -463,7 +463,30 @@ export function certifiedNameOf(socket: Socket): string {
 }
 
 /** OpenSSL accepts a key whose type differs from its certificate's, and fails each handshake. */
-function requireMatchingKey(certificate?: X509Certificate, key?: string): void {
-  if (certificate === undefined || key === undefined) return
-  if (!certificate.checkPrivateKey(createPrivateKey(key))) throw new Error('its type differs')
+function requireMatchingKey(
+  { certFile, keyFile }: TlsFiles,
+  chain: readonly X509Certificate[],
+  text: string,
+): void {
+  const key = parseKey(keyFile, text)
+  const place = chain.findIndex((certificate) => certificate.checkPrivateKey(key))
+  if (place === 0 || chain.length === 0) return
+  throw certificateError(
+    place === -1
+      ? `${keyFile} must be the key of ${certFile}`
+      : `${certFile} must begin with the certificate of ${keyFile}, followed by its issuers`,
+  )
+}
+
+function parseKey(path: string, text: string): KeyObject {
+  if (/BEGIN ENCRYPTED|Proc-Type: 4,ENCRYPTED/.test(text)) {
+    const remedy = `decrypt it with: openssl pkey -in ${path} -out plain.key`
+    throw certificateError(`the key ${path} is encrypted with a passphrase; ${remedy}`)
+  }
+  try {
+    return createPrivateKey(text)
+  } catch (error) {
+    const reason = systemCode(error)
+    throw certificateError(`${path} must contain a private key in the format PEM (${reason})`)
+  }
 }

@@ -2,7 +2,7 @@
  * TLS with the certificates of `kontiki certs`: what members, clients and unauthenticated peers can
  * do.
  */
-import { generateKeyPairSync, X509Certificate } from 'node:crypto'
+import { createPrivateKey, generateKeyPairSync, X509Certificate } from 'node:crypto'
 import { cpSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { get } from 'node:https'
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net'
@@ -311,10 +311,29 @@ describe('the files of a server', () => {
     await expect(member(t, 'a', own('a'))).rejects.toThrow('must be the key of')
     const { privateKey } = generateKeyPairSync('ed448')
     writeFileSync(own('a/tls.key'), privateKey.export({ type: 'pkcs8', format: 'pem' }))
-    await expect(member(t, 'a', own('a'))).rejects.toThrow(/must be the key of.*type differs/)
+    await expect(member(t, 'a', own('a'))).rejects.toThrow('must be the key of')
     writeCertificates(own('.'), [{ name: 'c', host }], -0.5)
     await expect(member(t, 'c', own('c'))).rejects.toThrow('expired on')
   })
+})
+
+test('a key in the wrong form, and a reversed chain, are reported as such', () => {
+  const files = tlsFilesIn(authority()('a'))
+  const key = createPrivateKey(readFileSync(files.keyFile))
+  const load = () => new Credentials(files, 'a')
+  const cipher = { format: 'pem', cipher: 'aes-256-cbc', passphrase: 'hello' } as const
+  for (const type of ['pkcs8', 'sec1'] as const) {
+    writeFileSync(files.keyFile, key.export({ type, ...cipher }))
+    expect(load).toThrow('is encrypted with a passphrase')
+  }
+  writeFileSync(files.keyFile, key.export({ type: 'pkcs8', format: 'der' }))
+  expect(load).toThrow('must contain a private key in the format PEM')
+  writeFileSync(files.keyFile, key.export({ type: 'sec1', format: 'pem' }))
+  const chain = [files.certFile, files.caFile].map((path) => readFileSync(path, 'utf8'))
+  writeFileSync(files.certFile, chain.join(''))
+  expect(load).not.toThrow()
+  writeFileSync(files.certFile, chain.toReversed().join(''))
+  expect(load).toThrow('must begin with the certificate of')
 })
 
 describe('kontiki certs', () => {
