@@ -48,7 +48,7 @@ export async function libsql(random: Random, mutators: Mutators): Promise<void> 
   const db = await openDatabase({ dataDir, migrations: [schema], timeoutMs: 15_000 })
   try {
     // A transaction whose baton is lost keeps the write lock for this long.
-    const handler = libsqlHandler(db, { holdMs: 5 })
+    const handler = libsqlHandler(db, { holdMs: 5, insecure: true })
     let baton: string | null = null
     for (let sent = 0; sent < requestCount; sent++) {
       const [path, fields] = example(random, mutators)

@@ -11,7 +11,7 @@ import { Program, Workplace } from '../harness/running.ts'
 import { freePorts, waitFor } from '../harness/waiting.ts'
 
 const [rounds, starts] = process.env.FULL === '1' ? [10, 50] : [1, 2]
-const secret = 'a-secret-of-the-test-that-is-long-enough'
+const secret = '5b0e7d91c3a8f4265d17e9b08c4fa362'
 const timeoutMs = 30_000
 
 class Deployment {

@@ -23,7 +23,7 @@ interface Status {
 }
 
 const hosts = [1, 2, 3, 4, 5, 6, 7, 8]
-const secret = 'a-secret-of-the-test-that-is-long-enough'
+const secret = '5b0e7d91c3a8f4265d17e9b08c4fa362'
 
 /** Returns what a pod has printed after a word. */
 export function printed({ program }: Pod, word: string): string[] {

@@ -36,7 +36,7 @@ test('a pod that loses its volume is replaced', async ({ skip }) => {
   const source: string = environment.KONTIKI_DISCOVER.replace('5001', port)
   const env = {
     KONTIKI_DISCOVER: source.replace('//', `//${names.address}/`),
-    KONTIKI_SECRET: 'a-secret-of-the-test-that-is-long-enough',
+    KONTIKI_SECRET: '5b0e7d91c3a8f4265d17e9b08c4fa362',
     KONTIKI_QUOTA_BYTES: quota.value,
     KONTIKI_SQL_QUERY_MEMORY: queryMemory.value,
   }

@@ -9,7 +9,6 @@ export type Listener<Name extends keyof ServerEvents> = (event: ServerEvents[Nam
 /** Warnings about a temporary state, or with advice. They never become process warnings. */
 const minorWarnings: ReadonlySet<string> = new Set([
   'CONNECTION_LOST',
-  'DATA_READABLE',
   'DISK_SPACE',
   'EVENT_LOOP',
   'MACHINE_STALLED',

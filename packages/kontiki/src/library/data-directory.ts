@@ -5,13 +5,13 @@
 import { randomBytes } from 'node:crypto'
 import { utf8Decode, utf8Encode } from '../base/bytes.ts'
 import {
+  closeToOthers,
   DirectoryError,
   type DirectoryLock,
   directoryProblem,
   later,
   lockDirectory,
   type NodeDisk,
-  permissionWarningOf,
   requireComplete,
 } from '../disk/index.ts'
 import { type DataParts, type MemberData, openData } from '../member/index.ts'
@@ -32,8 +32,6 @@ import { ProgressDisk } from './progress-disk.ts'
 
 export interface Data extends MemberData {
   readonly machine: MachineRecord
-  /** A warning that other users can read the directory, with the remedy; null if they cannot. */
-  readonly exposure: string | null
   /** Completes pending writes, closes the files and releases the directory. */
   close(): Promise<void>
 }
@@ -64,7 +62,7 @@ export async function lockDataDirectory(
   const open: LockedStorage['open'] = (clock, failed) => {
     requireComplete(dataDir)
     lock.onRevoked = failed
-    const exposure = permissionWarningOf(dataDir)
+    if (!closeToOthers(dataDir) && !plan.insecure) throw exposedError(dataDir)
     const keepLock = createLockKeeper(disk, lock)
     const parts = { clock, random: makeRandom(), checksum: crc32, later, failed, keepLock }
     const data = openData(disk, plan, parts, (files, mended) => {
@@ -73,13 +71,21 @@ export async function lockDataDirectory(
     })
     ignoreInGit(disk)
     const close = (): Promise<void> => closeStorage(data).finally(() => lock.release())
-    return { ...data, machine, exposure, close }
+    return { ...data, machine, close }
   }
   const release = (): void => {
     lock.release()
     disk.removeCreatedDirectories()
   }
   return { open, release, lock }
+}
+
+function exposedError(path: string): DirectoryError {
+  const problem = `every user of this host can read the data directory ${path}`
+  const remedy =
+    `run chmod -R o= ${path} as its owner, or mount it with such modes; ` +
+    'if you trust all users, set insecure'
+  return new DirectoryError('UNUSABLE', `${problem}; ${remedy}`, null)
 }
 
 /** Returns the function that recreates and locks a deleted directory. */
@@ -171,7 +177,6 @@ function openMemory(clock: Clock, machine: MachineRecord): Data {
     start: null,
     damage: null,
     machine,
-    exposure: null,
     record: null,
     backup: null,
     settle: () => {},

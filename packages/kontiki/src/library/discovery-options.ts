@@ -26,8 +26,7 @@ import { type AddressSource, addressSource, type DiscoverSetting } from './look-
 export interface DiscoverySettings {
   /**
    * Where the instances of the cluster are, in place of `servers`. They bootstrap a cluster or join
-   * it by themselves, and the leader replaces members that are gone. Beyond loopback this needs
-   * `secret`, `tls` or `insecure`.
+   * it by themselves, and the leader replaces members that are gone.
    */
   readonly discover?: DiscoverSetting | undefined
   /** With `discover`: the number of voters, from 1 to 9. Default: 3. The others are learners. */
@@ -50,8 +49,9 @@ export interface DiscoverySettings {
    */
   readonly handOverTimeoutMs?: number | undefined
   /**
-   * Accepts a port beyond loopback without `secret` or `tls`. Any host that reaches it has full
-   * access. Without this setting, `discover` is refused, and `servers` causes a warning.
+   * Accepts a port beyond loopback without `secret` or `tls`, where any host that reaches it has
+   * full access. Also accepts a `secret` that is easy to guess, and a data directory that cannot be
+   * closed to other users. By default, the server refuses to start in these cases.
    */
   readonly insecure?: boolean | undefined
 }
@@ -133,10 +133,6 @@ export function discoverySetup(
   if (advertise !== null && isWildcard(parseHostAndPort('advertise', advertise, 1).host)) {
     throw new OptionError('advertise', `must be the address of one machine; it is ${advertise}`)
   }
-  if (!isLoopback(listen.host) && !isProtected && insecure !== true) {
-    const problem = `every machine that reaches port ${listen.port} could join and read all data`
-    throw new OptionError('discover', `needs secret, tls or insecure, because ${problem}`)
-  }
   const timeouts = { replaceAfterMs, handOverTimeoutMs }
   return { source, size, ...timeouts, clusterName: clusterName ?? '', listen, advertise }
 }
@@ -160,10 +156,6 @@ function parseHostAndPort(option: string, address: string, portMin: number): Hos
   const parts = hostAndPort(address, portMin)
   if (parts !== null) return parts
   throw new OptionError(option, `must be an address; ${addressProblem(address)}`)
-}
-
-export function isLoopback(host: string): boolean {
-  return /^(localhost|127(\.\d+){3}|::1)$/.test(host)
 }
 
 function isWildcard(host: string): boolean {

@@ -139,11 +139,6 @@ export interface ServerStatus {
   /** When the server's certificate expires, in milliseconds since 1970. Absent without TLS. */
   readonly certificateExpiresAt?: number
   /**
-   * The code of a warning from the server's start: other hosts can connect without a secret or
-   * certificate, or a secret looks guessable. Absent if there was no such warning.
-   */
-  readonly securityWarning?: 'OPEN_PORT' | 'WEAK_SECRET'
-  /**
    * The wall-clock time on a member of a store, and how far that is ahead of the time of the
    * majority. `aheadMs` is 0 for a correct clock, and null if the clocks have not been compared.
    */

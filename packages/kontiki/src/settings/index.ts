@@ -2,6 +2,7 @@
 
 export type { Login, LoginSetting, SecretSetting, TlsSetting } from './credentials.ts'
 export { channelsOf, credentialsOf, tlsFilesIn, tlsOf } from './credentials.ts'
+export { refuseDroppedCredentials } from './dropped-credentials.ts'
 export { crc32, requireRuntimeFeature } from './runtime.ts'
 export type { ServerList } from './servers.ts'
 export { checkName, parseAddress, parseNamedServers, parseServers } from './servers.ts'

@@ -12,11 +12,8 @@ import {
 } from 'node:crypto'
 import { OptionError } from '../base/options.ts'
 import type { TlsFiles } from './tls.ts'
-import { weaknessOf } from './weak-secret.ts'
+import { credentialLengthMin, weaknessOf } from './weak-secret.ts'
 import { authorityName, authorityPurposes, certificateOf, purposesOf } from './x509.ts'
-
-/** The minimum length of a secret. A peer that has seen a certificate can test guesses offline. */
-const secretLengthMin = 32
 
 /** The date for a certificate that does not expire (RFC 5280, 4.1.2.5). */
 const noExpiry = new Date('9999-12-31T23:59:59Z')
@@ -53,8 +50,8 @@ function weaknessesOf(secrets: readonly string[]): string[] {
   return secrets.flatMap((secret, at) => {
     const weakness = weaknessOf(secret)
     if (weakness === null) return []
-    if (secrets.length === 1) return `the secret looks like ${weakness}`
-    return `the ${at === 0 ? 'first' : 'second'} of the two secrets looks like ${weakness}`
+    if (secrets.length === 1) return `it ${weakness}`
+    return `the ${at === 0 ? 'first' : 'second'} of the two secrets ${weakness}`
   })
 }
 
@@ -64,14 +61,15 @@ export function secretsIn(given: unknown): string[] {
   if (!texts.every((one) => typeof one === 'string')) {
     throw new OptionError('secret', 'must be a string, or an array of two')
   }
-  const secrets = texts.flatMap((text) =>
+  const lines = texts.flatMap((text) =>
     joinWrappedBase64(text)
       .trim()
-      .split(/\s*[,\n]\s*/),
+      .split(/\s*(?:,\s*\n|\n\s*,?)\s*/),
   )
+  const secrets = lines.flatMap(secretsInLine)
   const counting = 'each line or part between commas counts as a secret, even a comment'
-  if (secrets.length === 0 || secrets.some(({ length }) => length < secretLengthMin)) {
-    const rule = `must have at least ${secretLengthMin} characters, without commas`
+  if (secrets.length === 0 || secrets.some(({ length }) => length < credentialLengthMin)) {
+    const rule = `must have at least ${credentialLengthMin} characters`
     const hint = secrets.length > 1 ? ` (${counting})` : ''
     throw new OptionError('secret', `${rule}${hint}; create one with: openssl rand -hex 32`)
   }
@@ -80,6 +78,18 @@ export function secretsIn(given: unknown): string[] {
     'secret',
     `must be one, or two during a change; there are ${secrets.length} (${counting})`,
   )
+}
+
+/**
+ * Splits a line at its commas, unless they belong to one generated password. Then some part is too
+ * short for a secret, and no part is a complete secret in hex or base64.
+ */
+function secretsInLine(line: string): string[] {
+  const parts = line.split(/\s*,\s*/)
+  const isLong = (part: string): boolean => part.length >= credentialLengthMin
+  const isList =
+    parts.every(isLong) || parts.some((part) => isLong(part) && /^[\w+/=-]+$/.test(part))
+  return isList ? parts : [line]
 }
 
 /** A full line of `openssl rand -base64` or `base64`, and a last line too short for a secret. */

@@ -52,8 +52,19 @@ const patternsByKind: Readonly<Record<string, readonly RegExp[]>> = {
   'a line of a configuration file': assignmentPatterns,
 }
 
-/** Returns what a secret looks like, such as `a comment`; null if it may be random. */
-export function weaknessOf(secret: string): string | null {
+/** The minimum length of a secret or token. Guesses of a secret can be tested offline. */
+export const credentialLengthMin = 32
+
+/** Returns why a secret or token is weak, such as `looks like a path`; null if it may be random. */
+export function weaknessOf(credential: string): string | null {
+  if (credential.length < credentialLengthMin) {
+    return `has fewer than ${credentialLengthMin} characters`
+  }
+  const kind = kindOf(credential)
+  return kind && `looks like ${kind}`
+}
+
+function kindOf(secret: string): string | null {
   // Some readers of environment files keep the quotes.
   const text = secret.replace(/^(["'])(.*)\1$/, '$2')
   for (const [kind, patterns] of Object.entries(patternsByKind)) {

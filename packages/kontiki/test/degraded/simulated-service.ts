@@ -94,7 +94,7 @@ export class SimulatedService extends Service {
       ...this.placeOf(id, start),
       ...storeServerSettings({}),
       ...{ dataDir: id, timeoutMs, segmentBytes: 2 ** 18, client: { requestBytesMax } },
-      ...{ stateMachine, codecs: bytesCodecs },
+      ...{ stateMachine, codecs: bytesCodecs, insecure: true },
     } as never)
     const server = this.host(id).open(plan, start)
     const upkeep = { historyMs: 300_000, historyRevisions: 0, quotaBytes }

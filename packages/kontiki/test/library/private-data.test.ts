@@ -1,14 +1,12 @@
-/** A server's data is private to its user: the modes of its directory and files, and a warning. */
-import { chmodSync, readdirSync } from 'node:fs'
+/** A server's data is private to its user: the modes of its directory and files. */
+import { chmodSync, readdirSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { modesOf } from '../../../../test/harness/file-modes.ts'
-import { waitFor } from '../../../../test/harness/waiting.ts'
 import { openAdmin } from '../../src/index.ts'
-import { warningsOf } from './identities.ts'
 import { Cluster } from './servers.ts'
 
-test('only its user can read a server’s data, and an open directory is reported', async () => {
+test('only its user can read a server’s data, and an open directory is closed', async () => {
   const umask = process.umask(0o022)
   onTestFinished(() => void process.umask(umask))
   const cluster = await Cluster.start(1)
@@ -25,15 +23,19 @@ test('only its user can read a server’s data, and an open directory is reporte
     expect(modesOf(directory)).toEqual(['700', ['600']])
     await cluster.close('a')
 
-    // As earlier versions have left it.
-    chmodSync(directory, 0o755)
-    for (const name of readdirSync(directory)) chmodSync(join(directory, name), 0o644)
-    const warnings = warningsOf(await cluster.open('a'))
-    await waitFor('the warning', () => warnings.length > 0)
-    expect(warnings).toEqual([
-      `DATA_READABLE every user of this machine can read the data directory ${directory}; ` +
-        `run: chmod -R go= ${directory}`,
-    ])
+    // Other files do not count: the directory can be the folder of a project.
+    const mode = (): string => (statSync(directory).mode & 0o7777).toString(8)
+    chmodSync(directory, 0o2775)
+    writeFileSync(join(directory, 'README'), '', { mode: 0o644 })
+    await cluster.open('a')
+    await cluster.close('a')
+    expect(mode()).toBe('2775')
+
+    // As after a copy that has not kept the modes. The group keeps its rights, for `fsGroup`.
+    for (const name of readdirSync(directory)) chmodSync(join(directory, name), 0o664)
+    const server = await cluster.open('a')
+    expect(mode()).toBe('2770')
+    expect(await server.query({ what: 'value' })).toBe(1)
   } finally {
     await cluster.end()
   }

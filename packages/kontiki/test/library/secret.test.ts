@@ -8,7 +8,7 @@ import { openAdmin, openClient } from '../../src/index.ts'
 import { tlsForSecrets } from '../../src/transport/index.ts'
 import { Cluster } from './servers.ts'
 
-const [old, next] = ['0123456789abcdef'.repeat(2), 'fedcba9876543210'.repeat(2)]
+const [old, next] = ['5b0e7d91c3a8f4265d17e9b08c4fa362', 'c41f9a07e6b2d8533a7c10fe94d5b826']
 
 async function start(count: number, members: number = count): Promise<Cluster> {
   const cluster = await Cluster.start(count, { secret: old }, members)
@@ -83,7 +83,8 @@ test('the certificates decide, not the offered names', async () => {
 })
 
 test('all releases derive the same authority', () => {
-  const { subject } = new X509Certificate(String(tlsForSecrets(old).rules?.options.ca))
+  const secret = '0123456789abcdef'.repeat(2)
+  const { subject } = new X509Certificate(String(tlsForSecrets(secret).rules?.options.ca))
   expect(subject).toMatchInlineSnapshot(`"CN=Kontiki authority 533e8db19f3d"`)
 })
 
@@ -98,7 +99,7 @@ test.each([
 ])('the secret %j is refused, and not shown', (secret, problem) => {
   const open = () => openClient({ servers: '127.0.0.1:1', secret: secret as string })
   expect(open).toThrow(problem)
-  expect(open).not.toThrow(/89abcdef|short-one/)
+  expect(open).not.toThrow(/c3a8f426|short-one/)
 })
 
 test('a secret excludes tls', () => {

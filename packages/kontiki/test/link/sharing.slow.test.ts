@@ -40,7 +40,7 @@ test('other spellings of the same settings share the member', async () => {
 })
 
 test('a call with other settings, or beside a service, gets LOCKED', async () => {
-  const [old, next] = ['o', 'n'].map((letter) => letter.repeat(32)) as [string, string]
+  const [old, next] = ['5b0e7d91c3a8f4265d17e9b08c4fa362', 'c41f9a07e6b2d8533a7c10fe94d5b826']
   const settings = { id: 'a', servers: { a: '127.0.0.1:0' }, bootstrap: true, secret: old }
   const worker = workersOf(settings)
   const first = await worker()

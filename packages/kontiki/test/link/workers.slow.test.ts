@@ -134,7 +134,7 @@ test('workers reach the leader through a follower, with a secret and access cont
   const servers = Object.fromEntries(
     ['a', 'b', 'c'].map((id, at) => [id, `127.0.0.1:${ports[at]}`]),
   )
-  const common = { servers, bootstrap: true, timeoutMs, secret: '0123456789abcdef'.repeat(2) }
+  const common = { servers, bootstrap: true, timeoutMs, secret: '5b0e7d91c3a8f4265d17e9b08c4fa362' }
   const open = (id: string) => openStoreMember({ ...common, id, dataDir: `${dataDir}${id}` })
   const [b, c] = await Promise.all([open('b'), open('c')])
   onTestFinished(async () => void (await Promise.all([b.close(), c.close()])))

@@ -77,6 +77,7 @@ export async function startCluster(seed: number | string = process.env.SEED ?? 1
       id,
       servers: world.addresses,
       bootstrap: true,
+      insecure: true,
       dataDir: id,
       segmentBytes: 2 ** 22,
       client: { requestBytesMax },

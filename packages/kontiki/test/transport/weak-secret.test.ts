@@ -1,10 +1,10 @@
-/** Which secrets cause a warning, and how the setting is split into secrets. */
-import { createHash } from 'node:crypto'
+/** Which secrets and tokens are weak, and how the setting is split into secrets. */
+import { createHash, createHmac } from 'node:crypto'
 import { expect, test } from 'vitest'
 import { secretsIn } from '../../src/transport/secret.ts'
 import { weaknessOf } from '../../src/transport/weak-secret.ts'
 
-/** The seeds for each generator. `SEEDS=1000000` measures the rate of false warnings. */
+/** The seeds for each generator. `SEEDS=1000000` measures the rate of false refusals. */
 const seedCount = Number(process.env.SEEDS ?? 2000)
 
 function bytesOf(seed: number, length: number): Buffer {
@@ -30,6 +30,17 @@ const words =
   `anchor bramble cactus dolphin ember fiddle glacier harbor iodine jigsaw kettle lantern
   marble nutmeg orchid pebble quiver ribbon saddle timber unicorn velvet walnut zipper`.split(/\s+/)
 
+function jwtOf(seed: number): string {
+  const parts = [
+    { alg: 'HS256', typ: 'JWT' },
+    { sub: 'example', iat: 1_700_000_000 + seed },
+  ]
+  const text = parts
+    .map((part) => Buffer.from(JSON.stringify(part)).toString('base64url'))
+    .join('.')
+  return `${text}.${createHmac('sha256', bytesOf(seed, 32)).update(text).digest('base64url')}`
+}
+
 const generators: Record<string, (seed: number) => string> = {
   hex: (seed) => bytesOf(seed, 16 + (seed % 49)).toString('hex'),
   'hex in capitals': passwordsOf(`${digits}ABCDEF`),
@@ -42,25 +53,26 @@ const generators: Record<string, (seed: number) => string> = {
     bytesOf(seed, 15)
       .toString('hex')
       .replace(/(.{8})(.{4})(.{3})(.{3})/, '$1-$2-4$3-a$4-'),
+  JWT: jwtOf,
   digits: passwordsOf(digits),
   'small letters': passwordsOf(small),
   'letters and digits': passwordsOf(alphanumeric),
   'a few symbols': passwordsOf(`${alphanumeric}!@#$%^&*`),
   'symbols without capitals': passwordsOf(`${small}${digits}!@#$%^&*(-_=+)`),
-  'all symbols': passwordsOf(`${alphanumeric}!"#$%&'()*+-./:;<=>?@[\\]^_\`{|}~`),
+  'all symbols': passwordsOf(`${alphanumeric}!"#$%&'()*+,-./:;<=>?@[\\]^_\`{|}~`),
   passphrase: (seed) => draw(seed, words, 8).join('- ._'[seed % 4]),
 }
 
-test('the secrets of the usual generators cause no warning', () => {
-  const warnings: string[] = []
+test('no output of the usual generators is refused, as a secret or as a token', () => {
+  const refused: string[] = []
   for (const [name, generate] of Object.entries(generators)) {
     for (let seed = 0; seed < seedCount; seed++) {
-      const secret = generate(seed)
-      const weakness = weaknessOf(secret)
-      if (weakness !== null) warnings.push(`${name}, seed ${seed}: ${secret} is ${weakness}`)
+      const text = generate(seed)
+      const weaknesses = [text, ...secretsIn(text)].flatMap((one) => weaknessOf(one) ?? [])
+      if (weaknesses.length > 0) refused.push(`${name}, seed ${seed}: ${text} ${weaknesses}`)
     }
   }
-  expect(warnings).toEqual([])
+  expect(refused).toEqual([])
 })
 
 const hex = bytesOf(0, 32).toString('hex')
@@ -132,7 +144,7 @@ const mistakes: Record<string, string[]> = {
 
 test('comments, paths, unexpanded variables and placeholders are recognized', () => {
   for (const [kind, texts] of Object.entries(mistakes)) {
-    for (const text of texts) expect.soft(weaknessOf(text), text).toBe(kind)
+    for (const text of texts) expect.soft(weaknessOf(text), text).toBe(`looks like ${kind}`)
   }
 })
 
@@ -156,6 +168,19 @@ test('two lines that are long enough stay two secrets, even if one is a comment'
     '# created with: openssl rand -hex 32',
   ]) {
     expect(secretsIn(`${first}\n${second}\n`)).toEqual([first, second])
+  }
+})
+
+test('a comma separates two secrets, unless it is part of one password', () => {
+  const password = 'Zq3,vX8+kP1/mW6=tB9;rD4:hN7!cJ2_yG5'
+  expect(secretsIn(password)).toEqual([password])
+  expect(secretsIn([password, hex])).toEqual([password, hex])
+  expect(secretsIn(`${password}\n${hex}`)).toEqual([password, hex])
+  for (const comma of [',', ' , ', ',\n', '\n,']) {
+    expect(secretsIn(hex + comma + hex)).toEqual([hex, hex])
+  }
+  for (const text of [`${hex},`, `,${hex}`, `${hex},short`]) {
+    expect(() => secretsIn(text)).toThrow('at least 32 characters')
   }
 })
 

@@ -7,10 +7,9 @@ import { StoreClient, surveyQueues } from 'kontiki/internal/store-api'
 import { accessSettings, addressList } from '../cli/arguments.ts'
 import { type Paint, printLines } from '../cli/output.ts'
 import { type ClusterView, clustersIn, viewOf } from '../diagnosis/cluster-view.ts'
-import { type Finding, fault, findingsOf, note, seconds } from '../diagnosis/findings.ts'
+import { type Finding, fault, findingsOf, seconds } from '../diagnosis/findings.ts'
 import { queueFindings } from '../diagnosis/queues.ts'
 import { quotaLine, storeStatsOf } from '../diagnosis/resources.ts'
-import { securityProblems } from '../diagnosis/security.ts'
 import { clientsFor, fetchStatuses, type StatusFlags, statusQueryCommand } from './status.ts'
 
 export function explainCommand(): Command {
@@ -31,8 +30,6 @@ export function explainCommand(): Command {
       // Read the queues only if the cluster works, in which case the first finding is a note.
       if (found[0]?.weight === 'note' && storeStatsOf(view))
         found.push(...(await findQueueProblems(given, view)))
-      // These are notes, because scripts wait for the exit status 0 during a rolling restart.
-      found.push(...securityProblems(view).map(({ text }) => note(null, `warning: ${text}`)))
       if (given.json) printLines([JSON.stringify({ findings: found, servers: view.servers })])
       else printLines((paint) => findingLines(found, given.recent ? view : null, paint))
       process.exitCode = found.some(({ weight }) => weight === 'fault') ? 1 : 0

@@ -3,17 +3,15 @@ import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import type { Database } from '@kontiki/sqlite'
 import { handlerWithAccessCheck, requireToken, tokenMatcher } from '@kontiki/sqlite/internal'
-import type { HostAndPort } from 'kontiki/internal/base/server-address.js'
 import { complain } from '../cli/errors.ts'
 import { printLines } from '../cli/output.ts'
 import { interruption } from '../cli/signals.ts'
 import { loadCertificate, openLibsqlPort } from '../service/libsql-port.ts'
-import { readTokens, tokenVariable } from '../service/sql-tokens.ts'
+import { checkSqlPort, type SqlPortFlags } from '../service/port-checks.ts'
+import { readTokens, tokenIn, tokenVariable } from '../service/sql-tokens.ts'
 
-export interface ListenFlags {
-  readonly listen: HostAndPort
+export interface ListenFlags extends SqlPortFlags {
   readonly extendedCodes?: true | undefined
-  readonly certFile?: string | undefined
   readonly keyFile?: string | undefined
 }
 
@@ -21,10 +19,10 @@ export interface ListenFlags {
 export async function serveLibsql(db: Database, flags: ListenFlags): Promise<void> {
   const { listen, extendedCodes } = flags
   const warn = (line: string): void => complain('kontiki sql', line)
-  const { accepted, warnings } = readTokens()
-  for (const line of warnings) warn(line)
-  const generated = process.env[tokenVariable]?.trim() ? [] : [randomBytes(32).toString('hex')]
-  const hasToken = tokenMatcher([...accepted, ...generated])
+  const tokens = readTokens()
+  checkSqlPort(flags, tokens, '--cert-file')
+  const generated = tokenIn(tokenVariable) ? [] : [randomBytes(32).toString('hex')]
+  const hasToken = tokenMatcher([...tokens.accepted, ...generated])
   const handler = handlerWithAccessCheck(db, { extendedCodes }, requireToken(hasToken))
   const certificate = loadCertificate(flags.certFile, flags.keyFile)
   const port = await openLibsqlPort(handler, { listen, certificate, hasToken, warn })

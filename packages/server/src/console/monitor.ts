@@ -13,9 +13,8 @@ import {
   type ReportedServer,
   viewOf,
 } from '../diagnosis/cluster-view.ts'
-import { fault, findingsOf } from '../diagnosis/findings.ts'
+import { findingsOf } from '../diagnosis/findings.ts'
 import { summarizeMachines } from '../diagnosis/machines.ts'
-import { securityProblems } from '../diagnosis/security.ts'
 import { kindOf, raisedAlarms } from '../etcd/index.ts'
 import { LockSearch } from './locks.ts'
 import type { Measurement, MemberRow } from './messages.ts'
@@ -97,7 +96,6 @@ export class Monitor {
     })
     const alarms = [...new Set(raisedAlarms(member.machine).map(kindOf))]
     const findings = [...findingsOf(clustersIn(reports), view), ...alarms.map(alarmFinding)]
-    const security = securityProblems(view)
     const commitIndex = highest(reports.map(({ status }) => status?.commitIndex ?? 0)) ?? 0
     this.#commitIndexes = [...this.#commitIndexes, commitIndex].slice(-2)
     this.#plots.add(at, view, this.#latencyMs)
@@ -110,11 +108,8 @@ export class Monitor {
       currentAt: this.#isUpToDate(own, view, members)
         ? at
         : (this.#latestMeasurement?.currentAt ?? null),
-      problems: [
-        ...problemsOf(view, members, findings, alarms),
-        ...security.map(({ title }) => ({ text: title, isOutage: false })),
-      ],
-      findings: [...findings, ...security.map(({ text }) => fault(null, text))],
+      problems: problemsOf(view, members, findings, alarms),
+      findings,
       members,
       store: member.copy === 'missing' ? null : figures,
       machines: summarizeMachines(view),

@@ -58,7 +58,6 @@ export function prepareDatabase(settings: ServeSettings): PreparedDatabase {
   nameSettings(flagsOfSettings)
   const serve: PreparedDatabase['serve'] = async (member, log, { beforeStop }) => {
     const warn = (line: string): void => log.write('warn', 'sql', `--sql-listen: ${line}`)
-    for (const line of sqlTokens.warnings) warn(line)
     const db = databaseOf(member, machines, timeoutMs)
     const ofHandler = { extendedCodes: settings.sqlExtendedCodes, timeoutMs }
     const handler = handlerWithAccessCheck(db, ofHandler, requireToken(hasToken))

@@ -90,9 +90,6 @@ export async function openLibsqlPort(
     ...(undecided && { places: { add: (socket) => undecided.add(socket) } }),
     ...(certificate && tlsOptionsOf(certificate, warn)),
   })
-  if (certificate === undefined && !/^(127\.|::1$)/.test(host)) {
-    warn('this port has no TLS, so the network can read the token and the data')
-  }
   const stopWatching = certificate?.watchExpiry()
   return {
     url: `${certificate ? 'https' : 'http'}://${formatAddress(host, server.port)}`,

@@ -5,8 +5,8 @@ import { connect } from 'node:net'
 import { networkInterfaces } from 'node:os'
 import { join } from 'node:path'
 import { type HostAndPort, hostAndPort } from 'kontiki/internal/base/server-address.js'
-import { credentialsOf } from 'kontiki/internal/library'
 import type { RunningStore } from 'kontiki/internal/store-api'
+import { isLoopback } from 'kontiki/internal/transport'
 import { readServers } from '../cli/arguments.ts'
 import { reasonFor } from '../cli/errors.ts'
 import { type CountedCalls, minorVersion, serveEtcd, serveMonitoring } from '../etcd/index.ts'
@@ -145,28 +145,7 @@ function hasIpv6(): boolean {
 
 /** Whether other hosts may reach a `host:port`. */
 export function isPublic(address: string): boolean {
-  return !/^(localhost|127(\.\d+){3}|\[::1\]):\d+$/.test(address)
-}
-
-/**
- * Returns an error message if other hosts could connect without TLS, and `--insecure` is not set.
- * The server's own port is checked only if its address is in `own`.
- */
-export function encryptionProblem(settings: ServeSettings, ...own: string[]): string | null {
-  const { etcdListen, page, tls, insecure } = settings
-  if (insecure === true) return null
-  const forEtcd = etcdListen === undefined || etcdListen === 'off' ? [] : etcdListen.split(',')
-  const exposed = [...own, ...forEtcd].find(isPublic)
-  const otherwise = 'or --insecure in a network that you trust'
-  const needsCertificates = credentialsOf(tls)?.serverOptions.requestCert === true
-  if (!needsCertificates && exposed !== undefined) {
-    const problem = `every machine that reaches ${exposed} would have full access`
-    return `${problem}; use --tls (see kontiki certs), ${otherwise}`
-  }
-  if (tls === undefined && page !== undefined && isPublic(page)) {
-    return `the page at ${page} would not be encrypted; use --tls, ${otherwise}`
-  }
-  return null
+  return !isLoopback(hostAndPort(address, 0)?.host ?? '')
 }
 
 /** Logs the phrases that launchers of etcd wait for: `published`, `ready to serve`, `enabled`. */

@@ -8,15 +8,12 @@ export const tokenVariable = 'KONTIKI_AUTH_TOKEN'
 /** A port accepts this token too, so that a rolling restart can change the first. */
 export const secondTokenVariable = 'KONTIKI_SECOND_AUTH_TOKEN'
 
-/** The minimum of the cluster's secret. A shorter token only causes a warning. */
-const tokenLengthMin = 32
-
 const remedy = 'create one with: openssl rand -hex 32'
 
 export interface Tokens {
   readonly accepted: readonly string[]
-  /** Lines about tokens that are easy to guess. They do not contain the tokens. */
-  readonly warnings: readonly string[]
+  /** A description of each token that is easy to guess. It does not contain the token. */
+  readonly weaknesses: readonly string[]
 }
 
 /** Returns the value of a variable without the quotes and the line break that tools leave in it. */
@@ -31,31 +28,21 @@ export function isToken(text: string): boolean {
 /** Reads the variables that are set. Throws if one has a value that no header can carry. */
 export function readTokens(): Tokens {
   const accepted: string[] = []
-  const warnings: string[] = []
+  const weaknesses: string[] = []
   for (const variable of [tokenVariable, secondTokenVariable]) {
     const token = tokenIn(variable)
-    // A client that reads the same file of variables may send the quotes too.
-    const withQuotes = process.env[variable]?.trim() ?? ''
-    if (withQuotes === '' || (token === '' && variable === secondTokenVariable)) continue
-    const forms = [token, withQuotes].filter(isToken)
-    if (forms.length === 0) {
+    if (token === '') continue
+    if (!isToken(token)) {
       throw new Error(`${variable} must be a token of printable ASCII without spaces; ${remedy}`)
     }
-    accepted.push(...new Set(forms))
-    const weakness = weaknessOfToken(token)
+    // A client that reads the same file of variables may send the quotes too.
+    const withQuotes = process.env[variable]?.trim() ?? ''
+    accepted.push(...new Set([token, withQuotes].filter(isToken)))
+    const weakness = weaknessOf(token)
     if (weakness === null) continue
-    warnings.push(`the token in ${variable} ${weakness}, so it may be guessed; ${remedy}`)
+    weaknesses.push(`${variable === tokenVariable ? 'it' : variable} ${weakness}`)
   }
-  return { accepted, warnings }
-}
-
-function weaknessOfToken(token: string): string | null {
-  const kind = weaknessOf(token)
-  const findings = [
-    ...(token.length < tokenLengthMin ? [`has fewer than ${tokenLengthMin} characters`] : []),
-    ...(kind === null ? [] : [`looks like ${kind}`]),
-  ]
-  return findings.join(' and ') || null
+  return { accepted, weaknesses }
 }
 
 /** Any host that reaches the port can cause a refusal, so they are reported at this interval. */

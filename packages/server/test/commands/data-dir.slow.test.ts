@@ -40,7 +40,7 @@ test("a follower's directory leads to all members, despite a secret and users", 
   const { run, open } = workplace()
   const ports = await freePorts(3)
   const servers = Object.fromEntries(ports.map((port, i) => ['abc'[i], `127.0.0.1:${port}`]))
-  const common = { servers, bootstrap: true, secret: 's'.repeat(32) }
+  const common = { servers, bootstrap: true, secret: '5b0e7d91c3a8f4265d17e9b08c4fa362' }
   const stores = await Promise.all(['a', 'b', 'c'].map((id) => open(id, { id, ...common })))
   await stores[0]?.put('a', 1)
   const follower = await waitFor('a follower', () => {
@@ -64,7 +64,11 @@ test("a follower's directory leads to all members, despite a secret and users", 
 test.each(['status', 'explain'])('%s shows what a new instance waits for', async (command) => {
   const { run, open } = workplace()
   const [listen = ''] = (await freePorts(1)).map((port) => `127.0.0.1:${port}`)
-  const { server } = await open('data', { listen, discover: [listen], secret: 's'.repeat(32) })
+  const { server } = await open('data', {
+    listen,
+    discover: [listen],
+    secret: '5b0e7d91c3a8f4265d17e9b08c4fa362',
+  })
   await waitFor('the reason', async () => {
     const { stdout, stderr } = await run(`${command} --data-dir data --timeout 1m`)
     expect(stderr).toBe('')

@@ -178,7 +178,7 @@ test('no program takes an incomplete directory for a new one', async () => {
   const { a, b, c } = addresses
   const dataDir = path('new')
   await expect(openStore({ dataDir })).rejects.toThrow(refusal)
-  const discovery = { discover: [a, b, c], listen: a, secret: 'x'.repeat(32) }
+  const discovery = { discover: [a, b, c], listen: a, secret: '5b0e7d91c3a8f4265d17e9b08c4fa362' }
   await expect(openStore({ dataDir, ...discovery })).rejects.toThrow(refusal)
   const urls = ['--listen-peer-urls', `http://${a}`, '--listen-client-urls', `http://${b}`]
   const etcdFlags = ['--data-dir', dataDir, ...urls, '--advertise-client-urls', `http://${b}`]

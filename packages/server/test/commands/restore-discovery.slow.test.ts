@@ -33,7 +33,8 @@ test.for(['c', 'ab', 'abc'])('three instances start with %s restored', async (re
   const { instances, restore, expectOneCluster } = await lostCluster()
   for (const name of restored) await restore(name)
   instances.listed = []
-  for (const name of 'abc') await instances.open(name, { secret: 's'.repeat(32) })
+  for (const name of 'abc')
+    await instances.open(name, { secret: '5b0e7d91c3a8f4265d17e9b08c4fa362' })
   instances.listed = null
   await expectOneCluster()
   const decisions = [...instances.running].flatMap(({ server }) => {

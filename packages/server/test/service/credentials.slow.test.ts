@@ -83,16 +83,14 @@ test('no connection resumes a session, which would skip the check of its certifi
 })
 
 test('with a secret, the console is encrypted, and needs only its token', async () => {
-  const { member } = await open({ secret: [secret, '# rotated by the on-call team in March'] })
+  const { member } = await open({ secret })
   writeTlsFolder(tlsForSecrets(secret), path('files'))
   const { port, hash } = new URL(await openStorePage(`${host}:0`, member, []))
   const options = { port, path: '/console/health', ca: filesIn('files').ca }
   expect(await post(options, { after: 0 })).toMatchObject({ status: 401 })
   const headers = { 'kontiki-token': hash.replace('#cluster=', '') }
   const health = await post({ ...options, headers }, { after: 0 })
-  expect(JSON.parse(health.text).problems).toEqual([{ text: 'Weak secret', isOutage: false }])
-  expect(health.text).toContain('weak secret on a: ')
-  expect(health.text).not.toMatch(/comment|on-call/)
+  expect(health.status).toBe(200)
 })
 
 test("a secret's files open the etcd port, and only the client checks the host name", async () => {
@@ -106,14 +104,16 @@ test("a secret's files open the etcd port, and only the client checks the host n
   expect(await post({ ...byName, rejectUnauthorized: false })).toMatchObject({ status: 200 })
 })
 
-test('a server logs a weak secret, but its log, files and metrics contain no secret', async () => {
+test('no secret appears in a refusal, or in the log, files and metrics of a server', async () => {
   const [port, metricsPort] = await freePorts(2)
   writeFileSync(path('secret'), `# rotated by the on-call team in March\r\n${secret}\r\n`)
   const common = [`--servers=a=${host}:${port}`, '--secret-file=secret']
   const ports = ['--etcd-listen=off', `--metrics-listen=${host}:${metricsPort}`]
   const own = ['--id=a', '--bootstrap', '--data-dir=data']
-  const server = workplace.start(['serve', ...own, ...common, ...ports])
-  await server.says(/warn .*the first of the two secrets looks like a comment/)
+  const refused = await workplace.run(['serve', ...own, ...common, ...ports])
+  expect(refused.stderr).toContain('the first of the two secrets looks like a comment')
+  const server = workplace.start(['serve', ...own, ...common, ...ports, '--insecure'])
+  await server.says(/listening on/)
   expect((await workplace.run(['kv', 'put', 'key', '1', ...common])).status).toBe(0)
   for (const name of ['metrics', 'health', 'readyz?verbose']) {
     const response = await fetch(`http://${host}:${metricsPort}/${name}`)
@@ -121,7 +121,9 @@ test('a server logs a weak secret, but its log, files and metrics contain no sec
   }
   const files = readdirSync(path('data'), { withFileTypes: true }).filter((one) => one.isFile())
   const stored = files.map(({ name }) => readFileSync(path(`data/${name}`), 'latin1'))
-  const leaks = [server.stderr, ...stored].filter((one) => one.match(`${secret}|on-call`))
+  const leaks = [refused.stderr, server.stderr, ...stored].filter((one) =>
+    one.match(`${secret}|on-call`),
+  )
   expect(leaks.length).toBe(0)
 })
 

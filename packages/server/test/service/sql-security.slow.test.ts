@@ -59,7 +59,7 @@ test('a server does not start with half of the flags, or with the wrong key', as
     return (await store.run(args, '', withToken)).stderr
   }
   expect(await errorOf(...tlsFlags.slice(0, 2))).toContain('need each other')
-  expect(await errorOf(...tlsFlags.slice(0, 3), 'certs/a/ca.crt')).toContain('must be the key of')
+  expect(await errorOf(...tlsFlags.slice(0, 3), 'certs/a/ca.crt')).toContain('a private key')
   expect(await errorOf(...tlsFlags.slice(0, 3), '')).toContain('is empty')
 })
 
@@ -76,12 +76,12 @@ test('both commands accept the same tokens, and report wrong ones without their 
   const store = await makeStore('a')
   const query = await certify(store)
   const env = { KONTIKI_AUTH_TOKEN: `"${token}"`, KONTIKI_SECOND_AUTH_TOKEN: 'too-short' }
-  const flags = ['--sql-listen', '0', ...tlsFlags]
+  const flags = ['--sql-listen', '0', '--insecure', ...tlsFlags]
   const metrics = `127.0.0.1:${await freePorts(1)}`
   const server = await store.startIn(env, 'a', ...flags, '--metrics-listen', metrics)
   const url = await urlOf(server)
   await query(url)
-  const files = tlsFlags.map((flag) => flag.replace('--sql-', '--'))
+  const files = ['--insecure', ...tlsFlags.map((flag) => flag.replace('--sql-', '--'))]
   const shell = store.workplace.start(['sql', '--servers', store.list, '--listen=0', ...files], env)
   const [, urlOfShell = ''] = await shell.shows(/url: (\S+)\n/)
   for (const [program, at] of [[server, url] as const, [shell, urlOfShell] as const]) {
@@ -91,7 +91,6 @@ test('both commands accept the same tokens, and report wrong ones without their 
     for (let i = 0; i < 3; i++) expect((await query(at, 'a-guess')).body).toContain('UNAUTHORIZED')
     await program.says(/refused a request from 127.0.0.1/)
     expect(program.stderr.match(/refused a request/g)).toHaveLength(1)
-    expect(program.stderr).toContain('KONTIKI_SECOND_AUTH_TOKEN has fewer than 32 characters')
     expect(program.stderr).not.toMatch(new RegExp(`a-guess|too-short|${token}`))
   }
   expect(await get(`http://${metrics}/metrics`)).toContain('\nkontiki_sql_unauthorized_total 3\n')

@@ -1,19 +1,30 @@
 /** Decides which HTTP requests may use the database. */
 import { hash, timingSafeEqual } from 'node:crypto'
-import { OptionError } from 'kontiki/internal/base/options.js'
+import { checkSwitch, OptionError } from 'kontiki/internal/base/options.js'
+import { checkPort, weaknessOf } from 'kontiki/internal/transport'
 import { RequestError } from './errors.ts'
 
 /** Throws unless a request has access. */
 export type AccessCheck = (headers: Headers) => void
 
-export function accessCheckFor(settings: { readonly authToken?: string | undefined }): AccessCheck {
-  if (!('authToken' in settings)) return refuseBrowsers
-  // Reject undefined too: a variable that is not set must not open the database to everyone.
-  const { authToken } = settings
-  if (typeof authToken !== 'string' || !/^[!-~]+$/.test(authToken)) {
+interface AccessSettings {
+  readonly authToken?: string | undefined
+  readonly insecure?: boolean | undefined
+}
+
+const settingNames = { credential: 'authToken', tls: 'tls', insecure: 'insecure: true' }
+
+export function accessCheckFor({ authToken, insecure }: AccessSettings): AccessCheck {
+  checkSwitch('insecure', insecure)
+  const hasCredential = authToken !== undefined
+  if (hasCredential && (typeof authToken !== 'string' || !/^[!-~]+$/.test(authToken))) {
     throw new OptionError('authToken', 'must be a string of printable ASCII without spaces')
   }
-  return requireToken(tokenMatcher([authToken]))
+  const weakness = hasCredential ? weaknessOf(authToken) : null
+  const weaknesses = weakness === null ? [] : [`it ${weakness}`]
+  // Encryption is the task of the web server that mounts the handler.
+  checkPort({ address: null, hasCredential, weaknesses, isEncrypted: true }, settingNames, insecure)
+  return hasCredential ? requireToken(tokenMatcher([authToken])) : refuseBrowsers
 }
 
 /** Whether a header `Authorization` has an accepted token. */

@@ -21,10 +21,15 @@ import { Stream } from './stream.ts'
 /** The settings of `libsqlHandler`. Those of `Database.begin` apply to each transaction. */
 export interface LibsqlSettings extends Omit<TransactionSettings, 'signal'> {
   /**
-   * The token that each request must have, as `Authorization: Bearer TOKEN`. Without this setting,
-   * every request that reaches the handler can read and change the whole database.
+   * The token that each request must have, as `Authorization: Bearer TOKEN`: a random string of at
+   * least 32 characters. Required, unless `insecure` is set.
    */
   readonly authToken?: string | undefined
+  /**
+   * Accepts a missing or weak `authToken`. Without a token, every request that reaches the handler
+   * can read and change the whole database. That is safe if the handler is only passed as `fetch`.
+   */
+  readonly insecure?: boolean | undefined
   /**
    * Reports SQLite's extended codes, such as `SQLITE_CONSTRAINT_UNIQUE`, which some applications
    * expect from a local file. Default: false, for the codes of libSQL's server.
@@ -32,18 +37,19 @@ export interface LibsqlSettings extends Omit<TransactionSettings, 'signal'> {
   readonly extendedCodes?: boolean | undefined
 }
 
-const settingNames = ['authToken', 'extendedCodes', 'timeoutMs', 'holdMs', 'exclusive']
+const settingNames = ['authToken', 'insecure', 'extendedCodes', 'timeoutMs', 'holdMs', 'exclusive']
 
 /** Matches the end of a URL's path, so that a web server can mount the handler at any prefix. */
 const endpointPattern = /\/(v[23]|v[23]\/pipeline|v3\/cursor)\/?$/
 
 /**
  * Returns an HTTP handler that serves a database to libSQL's clients. Pass it as `fetch` to
- * `createClient`, or mount it with an `authToken` in a web server.
+ * `createClient`, or mount it in a web server. Throws without `authToken` or `insecure`.
  *
  * @example
  * ```ts
- * const client = createClient({ url: 'http://kontiki.invalid', fetch: libsqlHandler(db) })
+ * const fetch = libsqlHandler(db, { insecure: true }) // no port is open
+ * const client = createClient({ url: 'http://kontiki.invalid', fetch })
  * ```
  */
 export function libsqlHandler(
@@ -51,7 +57,6 @@ export function libsqlHandler(
   settings: LibsqlSettings = {},
 ): (request: Request) => Promise<Response> {
   checkDatabase('libsqlHandler', db)
-  // Throw for an unknown name, because a misspelt `authToken` would leave the handler open.
   checkNames('libsqlHandler', settings, settingNames)
   return handlerWithAccessCheck(db, settings, accessCheckFor(settings))
 }
@@ -62,7 +67,7 @@ export function handlerWithAccessCheck(
   settings: LibsqlSettings,
   checkAccess: AccessCheck,
 ): (request: Request) => Promise<Response> {
-  const { authToken: _, extendedCodes = false, ...ofTransactions } = settings
+  const { authToken: _, insecure: __, extendedCodes = false, ...ofTransactions } = settings
   checkSwitch('extendedCodes', extendedCodes)
   lockSettingsOf(ofTransactions)
   if (settings.timeoutMs !== undefined) checkTime('timeoutMs', settings.timeoutMs)

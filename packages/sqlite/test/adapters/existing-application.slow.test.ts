@@ -57,7 +57,7 @@ test('three instances start together on an imported file, and survive a crash', 
   expect(await run(projects[0], 'import.mjs').end(170_000)).toMatchObject({ status: 0 })
 
   const addresses = (await freePorts(3)).map((port) => `127.0.0.1:${port}`)
-  const shared = { DISCOVER: addresses.join(), KONTIKI_SECRET: 'ab'.repeat(32) }
+  const shared = { DISCOVER: addresses.join(), KONTIKI_SECRET: '5b0e7d91c3a8f4265d17e9b08c4fa362' }
   const instances = projects.map((cwd, i) => {
     return run(cwd, 'main.mjs', { ...shared, LISTEN: addresses[i] })
   })

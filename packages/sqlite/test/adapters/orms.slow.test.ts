@@ -239,7 +239,7 @@ test('better-auth signs up users in transactions, through Kysely and Drizzle', a
   const options = (database: unknown) => ({
     database,
     baseURL: 'http://127.0.0.1',
-    secret: 'a secret of this test, with more than 32 characters',
+    secret: '5b0e7d91c3a8f4265d17e9b08c4fa362',
     emailAndPassword: { enabled: true },
     telemetry: { enabled: false },
     logger: { disabled: true },

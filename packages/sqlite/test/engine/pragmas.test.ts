@@ -173,7 +173,7 @@ test('queries, ignored pragmas and those of earlier releases keep the rollback',
     await rowsEverywhere(copy, `PRAGMA ${sql}`)
   }
   const statements = ['BEGIN', 'PRAGMA "synchronous" = OFF', 'PRAGMA synchronous', write, 'COMMIT']
-  const stream = new RawStream(libsqlHandler(copy.db))
+  const stream = new RawStream(libsqlHandler(copy.db, { insecure: true }))
   const results = await stream.send(...statements.map((sql) => execute(sql)))
   expect(results.map(({ rows }) => rows.length)).toEqual([0, 0, 1, 0, 0])
   expect(usesRevision5(copy)).toBe(false)

@@ -120,7 +120,7 @@ test("a runner's OFF reaches others at once, and its release undoes no later ON"
 describe('through libSQL', () => {
   function openStreams() {
     const family = open('streams')
-    const handler = libsqlHandler(family.copy.db)
+    const handler = libsqlHandler(family.copy.db, { insecure: true })
     const connect = () => new RawStream(handler)
     /** Returns the error code of a call on a stream of its own. */
     const call = async (sql: string) => (await connect().send(execute(sql), close))[0].code ?? 'ok'

@@ -78,7 +78,10 @@ const ofLibsql: Open = async (db, { file }) => {
     }
   }
   return {
-    kontiki: program({ url: 'http://kontiki.invalid', fetch: libsqlHandler(db) }),
+    kontiki: program({
+      url: 'http://kontiki.invalid',
+      fetch: libsqlHandler(db, { insecure: true }),
+    }),
     reference: program({ url: `file:${file.name}` }),
   }
 }

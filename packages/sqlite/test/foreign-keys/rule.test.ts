@@ -97,7 +97,7 @@ test('the check sees a table that the transaction has created', async () => {
 
 test.each(['nothing', 'a pause', 'a write'])("Drizzle's copy, %s, and a DROP", async (between) => {
   const { copy, owners } = open('streams')
-  const handler = libsqlHandler(copy.db)
+  const handler = libsqlHandler(copy.db, { insecure: true })
   const send = async (sql: string) => (await new RawStream(handler).send(execute(sql), close))[0]
   await send(users.replace('users', '__new_users'))
   await send('INSERT INTO `__new_users` SELECT id, upper(name) FROM `users`')
@@ -117,7 +117,7 @@ async function dropAfter(requests: object[]) {
   const outdated = `${users.replace('users', '__new_users')}; CREATE TABLE __new_pets (name);
     INSERT INTO __new_users VALUES (2, 'outdated')`
   const { copy, owners } = open('streams', `${family}; ${outdated}`)
-  const handler = libsqlHandler(copy.db)
+  const handler = libsqlHandler(copy.db, { insecure: true })
   await new RawStream(handler).send(...requests, close)
   const [{ code }] = await new RawStream(handler).send(execute('DROP TABLE users'), close)
   return [code, await owners()]
@@ -186,7 +186,10 @@ test('a rebuild can name the schema in its DROP and its RENAME', async () => {
     'DROP TABLE main.users',
     'ALTER TABLE "main".__new_users RENAME TO users',
   )
-  const results = await new RawStream(libsqlHandler(copy.db)).send(...statements, close)
+  const results = await new RawStream(libsqlHandler(copy.db, { insecure: true })).send(
+    ...statements,
+    close,
+  )
   expect(results.filter(({ code }) => code !== undefined)).toEqual([])
   expect(await owners()).toEqual(['BOB'])
 })

@@ -112,7 +112,8 @@ test('kontiki sql --listen serves on loopback, with a generated or a given token
     onTestFinished(() => void program.signal('SIGKILL'))
     return program
   }
-  const [generated, given] = [listen({}), listen({ KONTIKI_AUTH_TOKEN: 'given\n' })]
+  const ownToken = '5d0b7e39c1a84f62b9e07c3d48a1f6e2'
+  const [generated, given] = [listen({}), listen({ KONTIKI_AUTH_TOKEN: `${ownToken}\n` })]
   const [, url, authToken] = await generated.shows(
     /url: (http:..127.0.0.1:\d+)\nauthToken: (\w+)\n/,
   )
@@ -125,7 +126,7 @@ test('kontiki sql --listen serves on loopback, with a generated or a given token
   await expect(overSocket.execute('SELECT 1')).rejects.toThrow('Kontiki has no WebSockets')
 
   const [, otherUrl] = await given.shows(/url: (\S+)\n/)
-  await createClient({ url: otherUrl, authToken: 'given' }).execute('SELECT * FROM parents')
+  await createClient({ url: otherUrl, authToken: ownToken }).execute('SELECT * FROM parents')
   given.signal('SIGTERM')
   expect(await given.end(60_000)).toMatchObject({ status: 0, stdout: `url: ${otherUrl}\n` })
 })

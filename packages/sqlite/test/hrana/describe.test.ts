@@ -24,7 +24,7 @@ async function start() {
   const file = openSimulated(defineDatabase().create() as DefinedRunner, folder, process)
   const { db } = new Copy({}, folder, file as DatabaseFile)
   for (const sql of schema.split(';')) await db.run(sql)
-  const stream = new RawStream(libsqlHandler(db))
+  const stream = new RawStream(libsqlHandler(db, { insecure: true }))
   const describe = async (sql: string) => (await stream.send({ type: 'describe', sql }))[0]
   return { db, helperMs, stream, describe }
 }

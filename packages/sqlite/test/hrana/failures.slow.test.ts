@@ -41,7 +41,7 @@ class Server {
     timeoutMs: 5000,
     database: { migrations: [schema] },
   })
-  handler = libsqlHandler(this.cluster.db)
+  handler = libsqlHandler(this.cluster.db, { insecure: true })
   /** The faults of the next requests. */
   plan: (Fault | null)[] = []
 
@@ -66,7 +66,7 @@ class Server {
   }
 
   restart(): void {
-    this.handler = libsqlHandler(this.cluster.db)
+    this.handler = libsqlHandler(this.cluster.db, { insecure: true })
   }
 }
 

@@ -12,7 +12,7 @@ export async function start(schema = '', settings: LibsqlSettings = {}) {
   const db = await openDatabase({ dataDir: newFolder(), migrations, timeoutMs: 60_000 })
   onTestFinished(() => db.close())
   await db.ready()
-  const handler = libsqlHandler(db, settings)
+  const handler = libsqlHandler(db, { insecure: true, ...settings })
   return { db, handler, stream: new RawStream(handler) }
 }
 

@@ -39,7 +39,7 @@ function literalFrom(random: Random): string {
 
 function start() {
   const { db } = new SimulatedCopy({ migrations: [schema] })
-  const stream = new RawStream(libsqlHandler(db))
+  const stream = new RawStream(libsqlHandler(db, { insecure: true }))
   const send = async (sql: string) => (await stream.send({ type: 'sequence', sql }, close))[0]
   return { db, send }
 }

@@ -87,7 +87,7 @@ test("errors have the codes of libSQL's server, or SQLite's extended codes", asy
     'INSERT INTO t VALUES (zeroblob(2e6)) RETURNING a': 'RESPONSE_TOO_LARGE',
   }
   expect(await stream.codes(...Object.keys(codes))).toEqual(Object.values(codes))
-  const extended = new RawStream(libsqlHandler(db, { extendedCodes: true }))
+  const extended = new RawStream(libsqlHandler(db, { extendedCodes: true, insecure: true }))
   expect(await extended.codes('INSERT INTO t VALUES (1)')).toEqual(['SQLITE_CONSTRAINT_UNIQUE'])
 })
 
@@ -272,7 +272,7 @@ test('other protocols are refused, and the handler works under any prefix', asyn
 
 test('a token is required if there is one, and web pages need one', async () => {
   const { db, handler: open } = await start()
-  const guarded = libsqlHandler(db, { authToken: 'right' })
+  const guarded = libsqlHandler(db, { authToken: 'right', insecure: true })
   const status = async (handler: typeof open, headers: Record<string, string>) =>
     (await post(handler, { requests: [close] }, { headers })).status
   expect(await status(guarded, { authorization: 'Bearer right' })).toBe(200)

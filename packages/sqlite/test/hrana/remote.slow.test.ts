@@ -15,7 +15,7 @@ test('results have the limit of a member, alone, in a batch and in a transaction
   onTestFinished(() => member.close())
   const remote = connectDatabase(settings)
   onTestFinished(() => remote.close())
-  const stream = new RawStream(libsqlHandler(remote))
+  const stream = new RawStream(libsqlHandler(remote, { insecure: true }))
   const args = [{ type: 'text', value: 'é'.repeat(1_500_000) }]
   await stream.send(execute('CREATE TABLE t (v)'), execute('INSERT INTO t VALUES (?)', { args }))
 

@@ -11,7 +11,7 @@ beforeEach(requireDriver)
 
 function start(migration: string, settings: LibsqlSettings = {}) {
   const { db, clock } = new SimulatedCopy({ migrations: [migration] })
-  const handler = libsqlHandler(db, settings)
+  const handler = libsqlHandler(db, { insecure: true, ...settings })
   return { db, clock, handler, stream: new RawStream(handler) }
 }
 
@@ -196,7 +196,7 @@ test('a baton works once, and only on its handler', async () => {
   await stream.codes(insert(1))
   for (const [other, baton] of [
     [handler, used],
-    [libsqlHandler(db), stream.baton],
+    [libsqlHandler(db, { insecure: true }), stream.baton],
   ] as const) {
     const response = await post(other, { baton, requests: [execute(insert(2))] })
     expect(await response.json()).toMatchObject({ code: 'STREAM_EXPIRED' })
@@ -313,7 +313,7 @@ test.each(['CASCADE', 'SET NULL'])('DROP TABLE does not %s after a lost pragma',
   const { db, handler } = start(family.replace('CASCADE', action))
   const send = async (request: object, to = handler) =>
     (await new RawStream(to).send(request, close))[0]
-  await send(execute('PRAGMA foreign_keys = OFF'), libsqlHandler(db))
+  await send(execute('PRAGMA foreign_keys = OFF'), libsqlHandler(db, { insecure: true }))
   await send(execute('PRAGMA foreign_keys = ON'))
   const drop = 'DROP TABLE main."Parents";'
   const advice = 'to let DROP TABLE cascade'

@@ -38,7 +38,8 @@ function connect(config: object): Subject {
   return wrapClient(client)
 }
 
-const open = (db: Database) => connect({ url: 'http://kontiki.invalid', fetch: libsqlHandler(db) })
+const open = (db: Database) =>
+  connect({ url: 'http://kontiki.invalid', fetch: libsqlHandler(db, { insecure: true }) })
 
 const faultsByCode: Record<string, string> = {
   SQLITE_BUSY: 'CONFLICT',

@@ -1,0 +1,51 @@
+/** Applies the library's rule for ports to the flags of `kontiki serve` and `kontiki sql`. */
+import { type HostAndPort, hostAndPort } from 'kontiki/internal/base/server-address.js'
+import { credentialsOf } from 'kontiki/internal/library'
+import { checkPort, clusterPort } from 'kontiki/internal/transport'
+import type { ServeSettings } from './settings.ts'
+import { type Tokens, tokenVariable } from './sql-tokens.ts'
+
+const clusterFlags = {
+  credential: 'KONTIKI_SECRET',
+  alternative: '--tls',
+  tls: 'KONTIKI_SECRET or --tls',
+  insecure: '--insecure',
+}
+
+/**
+ * Throws unless all ports of a server may open. `native` is the address of its own port, or ''
+ * for all addresses. The port for metrics and probes is exempt: it serves no keys, values or rows.
+ */
+export function checkServerPorts(settings: ServeSettings, native: string): void {
+  const { etcdListen = 'off', page, sqlListen, sqlTokens, insecure } = settings
+  const tls = credentialsOf(settings.tls)
+  const ofEtcd = etcdListen.split(',').flatMap((address) => hostAndPort(address, 0) ?? [])
+  for (const address of [hostAndPort(native, 0) ?? { host: '', port: 0 }, ...ofEtcd]) {
+    checkPort(clusterPort(address, tls), clusterFlags, insecure)
+  }
+  if (page !== undefined) {
+    // The console generates a token of its own.
+    const port = { ...clusterPort(hostAndPort(page, 0) as HostAndPort, tls), hasCredential: true }
+    checkPort(port, clusterFlags, insecure)
+  }
+  if (sqlListen !== undefined && sqlTokens !== undefined) {
+    const flags = { listen: sqlListen, certFile: settings.sqlCertFile, insecure }
+    checkSqlPort(flags, sqlTokens, '--sql-cert-file')
+  }
+}
+
+export interface SqlPortFlags {
+  readonly listen: HostAndPort
+  readonly certFile?: string | undefined
+  readonly insecure?: boolean | undefined
+}
+
+/** Throws unless a port for libSQL's clients may open. Such a port always has a token. */
+export function checkSqlPort(flags: SqlPortFlags, { weaknesses }: Tokens, certFlag: string): void {
+  const isEncrypted = flags.certFile !== undefined
+  checkPort(
+    { address: flags.listen, hasCredential: true, weaknesses, isEncrypted },
+    { credential: tokenVariable, tls: certFlag, insecure: '--insecure' },
+    flags.insecure,
+  )
+}

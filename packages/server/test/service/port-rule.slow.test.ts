@@ -1,0 +1,177 @@
+/** One rule for every port: each port on loopback or not, with each credential, and `insecure`. */
+import { randomBytes } from 'node:crypto'
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
+import { openDatabase } from '@kontiki/sqlite'
+import { libsqlHandler } from '@kontiki/sqlite/libsql'
+import { defineMachine, openServer, openStore } from 'kontiki'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { Workplace } from '../../../../test/harness/running.ts'
+import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
+import { writeCertificates } from '../../src/certificates/authority.ts'
+
+const credentials = {
+  no: undefined,
+  weak: 'please-change-me-before-going-live',
+  good: randomBytes(32).toString('hex'),
+}
+
+interface Start {
+  readonly host: string
+  readonly credential: string | undefined
+  readonly insecure: boolean
+  readonly dataDir: string
+}
+
+const workplace = new Workplace()
+const path = (name: string): string => join(workplace.folder, name)
+let db: Awaited<ReturnType<typeof openDatabase>>
+
+beforeAll(async () => {
+  await provideDriver()
+  writeCertificates(path('certs'), [{ name: 'a', host: '127.0.0.1' }], 1)
+  db = await openDatabase({ id: 'a', servers: 'a=127.0.0.1:0', storage: 'memory' })
+}, 900_000)
+
+afterAll(async () => {
+  await db.close()
+  workplace.remove()
+})
+
+async function address(host: string): Promise<string> {
+  return `${host}:${await freePorts(1)}`
+}
+
+async function settingsOf({ host, credential: secret, insecure, dataDir }: Start) {
+  return { listen: await address(host), secret, insecure, dataDir }
+}
+
+const listed = { id: 'a', servers: 'a=127.0.0.1:0', bootstrap: true }
+const machine = defineMachine({ version: 1, state: () => ({}), commands: {}, queries: {} })
+
+/** Runs a command until it prints `opened`. Throws its output if it ends before that. */
+async function run(args: string[], env: NodeJS.ProcessEnv, opened: RegExp): Promise<void> {
+  const program = workplace.start(args, env)
+  const isOpen = (): boolean => opened.test(program.stdout + program.stderr)
+  await waitFor('the port or the refusal', () => !program.isRunning || isOpen())
+  if (!isOpen()) throw new Error((await program.ended).stderr)
+  await program.kill()
+}
+
+async function serve(start: Start, variable: string, flags: string[], opened = /listening on/) {
+  const own = ['--id=a', `--servers=a=${await address('127.0.0.1')}`, '--bootstrap']
+  const common = [`--data-dir=${start.dataDir}`, '--etcd-listen=off']
+  const args = ['serve', ...own, ...common, ...flags, ...(start.insecure ? ['--insecure'] : [])]
+  await run(args, { [variable]: start.credential }, opened)
+}
+
+function listen({ host, credential, insecure }: Start, flags: string[]): Promise<void> {
+  const args = ['sql', `--servers=${db.server.address}`, `--listen=${host}:0`, ...flags]
+  return run([...args, ...(insecure ? ['--insecure'] : [])], { [token]: credential }, /url: /)
+}
+
+const [secret, token] = ['KONTIKI_SECRET', 'KONTIKI_AUTH_TOKEN']
+const files = (prefix: string): string[] => {
+  return [`${prefix}cert-file=certs/a/tls.crt`, `${prefix}key-file=certs/a/tls.key`]
+}
+
+/** Each function resolves if its port has opened, and closes it again. */
+const ports = {
+  'openStore with servers': async (start) => {
+    await (await openStore({ ...listed, ...(await settingsOf(start)) })).close()
+  },
+  'openStore with discover': async (start) => {
+    const discover = [await address('127.0.0.1')]
+    await (await openStore({ discover, ...(await settingsOf(start)) })).close()
+  },
+  openServer: async (start) => {
+    await (await openServer({ ...listed, ...(await settingsOf(start)), machine })).close()
+  },
+  openDatabase: async (start) => {
+    await (await openDatabase({ ...listed, ...(await settingsOf(start)) })).close()
+  },
+  libsqlHandler: async ({ credential, insecure }) => {
+    libsqlHandler(db, { authToken: credential, insecure })
+  },
+  'serve --listen': async (start) =>
+    serve(start, secret, [`--listen=${await address(start.host)}`]),
+  'serve --etcd-listen': async (start) => {
+    return serve(start, secret, [`--etcd-listen=${await address(start.host)}`])
+  },
+  'serve --page': (start) => serve(start, secret, [`--page=${start.host}:0`], /showing the/),
+  'serve --sql-listen': (start) => serve(start, token, [`--sql-listen=${start.host}:0`]),
+  'serve --sql-listen with TLS': (start) => {
+    return serve(start, token, [`--sql-listen=${start.host}:0`, ...files('--sql-')])
+  },
+  'sql --listen': (start) => listen(start, []),
+  'sql --listen with TLS': (start) => listen(start, files('--')),
+} satisfies Record<string, (start: Start) => Promise<void>>
+
+const opens = null
+
+/** What happens without `insecure`, for no, a weak and a good credential: the setting to add. */
+type Outcomes = readonly [string | null, string, string | null]
+
+const ofLibrary: [Outcomes, Outcomes] = [
+  [opens, 'secret is easy to guess', opens],
+  ['secret or tls must be set', 'secret is easy to guess', opens],
+]
+const ofServer: [Outcomes, Outcomes] = [
+  [opens, `${secret} is easy to guess`, opens],
+  [`${secret} or --tls must be set`, `${secret} is easy to guess`, opens],
+]
+const ofHandler: Outcomes = ['authToken must be set', 'authToken is easy to guess', opens]
+const weakToken = `${token} is easy to guess`
+/** A server cannot generate its token, so `insecure` does not help. `kontiki sql` generates one. */
+const noToken = '--sql-listen needs a token'
+
+/** The outcomes on loopback, and beyond it. */
+const table: Record<keyof typeof ports, [Outcomes, Outcomes]> = {
+  'openStore with servers': ofLibrary,
+  'openStore with discover': ofLibrary,
+  openServer: ofLibrary,
+  openDatabase: ofLibrary,
+  libsqlHandler: [ofHandler, ofHandler],
+  'serve --listen': ofServer,
+  'serve --etcd-listen': ofServer,
+  'serve --page': ofServer,
+  'serve --sql-listen': [
+    [noToken, weakToken, opens],
+    [noToken, weakToken, '--sql-cert-file must be set'],
+  ],
+  'serve --sql-listen with TLS': [
+    [noToken, weakToken, opens],
+    [noToken, weakToken, opens],
+  ],
+  'sql --listen': [
+    [opens, weakToken, opens],
+    ['--cert-file must be set', weakToken, '--cert-file must be set'],
+  ],
+  'sql --listen with TLS': [
+    [opens, weakToken, opens],
+    [opens, weakToken, opens],
+  ],
+}
+
+let startCount = 0
+
+describe.each(Object.keys(ports) as (keyof typeof ports)[])('%s', (name) => {
+  const rows = ['127.0.0.1', '0.0.0.0'].flatMap((host, place) => {
+    return Object.entries(credentials).flatMap(([kind, credential], column) => {
+      const refusal = table[name][place]?.[column] ?? opens
+      return [
+        { host, kind, credential, insecure: false, refusal },
+        { host, kind, credential, insecure: true, refusal: refusal === noToken ? noToken : opens },
+      ]
+    })
+  })
+  test.each(rows)('at $host with $kind credential, insecure: $insecure', async (row) => {
+    const dataDir = path(`data-${++startCount}`)
+    const opening = ports[name]({ ...row, dataDir })
+    if (row.refusal === opens) return await opening
+    await expect(opening).rejects.toThrow(row.refusal)
+    await expect(opening).rejects.not.toThrow(credentials.weak)
+    expect(existsSync(dataDir)).toBe(false)
+  })
+})
