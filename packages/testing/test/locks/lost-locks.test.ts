@@ -84,7 +84,7 @@ describe('a lock whose store closes', () => {
     expect(next.lock).not.toBeNull()
   })
 
-  test.each(['2s', '10s'])('expires after its ttl of %s, and still resolves', async (ttl) => {
+  test.each(['2s', '10s'])('expires after its ttl of %s, and then rejects', async (ttl) => {
     const { cluster, ada, bob } = open()
     const holder = hold(ada, 'job', ttl)
     await cluster.until(() => holder.lock !== null)
@@ -92,6 +92,16 @@ describe('a lock whose store closes', () => {
     await ada.close()
     await bob.lock('job', () => {})
     expect(cluster.nowMs - closedAt).toBeLessThan(11_000)
+    holder.release(7)
+    expect(await holder.end).toMatchObject({ code: 'LOCK_LOST', result: 7 })
+  })
+
+  test('resolves after the close, while its lease cannot have expired', async () => {
+    const { cluster, ada } = open()
+    const holder = hold(ada, 'job', '30s')
+    await cluster.until(() => holder.lock !== null)
+    await ada.close()
+    await cluster.run(10_000)
     holder.release(7)
     expect(await holder.end).toBe(7)
   })

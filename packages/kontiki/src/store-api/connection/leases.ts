@@ -232,14 +232,23 @@ export class Leases {
     const renewals = new AbortController()
     const released = leases.map(async ([lease, { grant, isForLock, used }]) => {
       // If the renewals fail, the lock may expire. Its signal has aborted already.
-      if (isForLock && used !== null)
-        this.#keepUntil(grant, closedByMs, renewals.signal).catch(() => {})
+      if (isForLock && used !== null) {
+        this.#keepUntil(grant, closedByMs, renewals.signal).catch((error) => {
+          if (error instanceof StoreError) this.#leases.delete(lease)
+        })
+      }
       await used
       revocations.push(lease.close())
     })
     await waitAtMost(this.#clock, lockHoldersTimeoutMs, Promise.all(released))
     renewals.abort()
     await waitAtMost(this.#clock, revocationsTimeoutMs, Promise.all(revocations))
+  }
+
+  /** Whether a lease that `close` has stopped can neither have expired nor have been revoked. */
+  outlastsClose(lease: Lease): boolean {
+    const open = this.#leases.get(lease)
+    return open !== undefined && this.#clock.now() < expiryOf(open.grant)
   }
 
   /** Renews a lease until it lasts to `untilMs`. A `Lease` stops renewing when its store closes. */

@@ -342,9 +342,8 @@ class LockAttempt {
         const [{ status }] = await Promise.allSettled([this.#confirmKeysExist(requestTimeoutMinMs)])
         if (status === 'fulfilled') return true
       }
-      // A lease that ended because the store was closed does not count as a lost lock, even if it
-      // has expired since. Released programs rely on that.
-      if (!lease.isValid) return closed.aborted && lease.signal.reason === closed.reason
+      // A closed store aborts the signal, but the lock lasts until its lease expires.
+      if (!lease.isValid) return lease.signal.reason === closed.reason && leases.outlastsClose(lease)
       // The watch may not have reported a deletion yet, as when the holder blocked the event loop.
       return await this.#confirmKeysExist(requestTimeoutMinMs).then(
         () => true,
