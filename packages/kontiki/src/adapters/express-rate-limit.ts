@@ -4,7 +4,7 @@
  * @module kontiki/express-rate-limit
  */
 import { checkNames, OptionError } from '../base/options.ts'
-import { warnOnce } from '../settings/index.ts'
+import { quoted, warnOnce } from '../settings/index.ts'
 import type { Keyspace } from '../store-api/index.ts'
 import { type AdapterStore, adapterKeys, ttlFor } from './adapter-keys.ts'
 
@@ -29,8 +29,12 @@ export interface RateLimitStore {
   resetAll(): Promise<void>
 }
 
+/** The prefixes of the limiters of each store. */
+const usedPrefixes = new WeakMap<AdapterStore, Set<string>>()
+
 /**
- * Returns a store for express-rate-limit. A client's window begins with its first request.
+ * Returns a store for express-rate-limit. A client's window begins with its first request. Throws
+ * if another limiter of this store has the same prefix.
  *
  * @example
  * ```ts
@@ -43,13 +47,22 @@ export function rateLimitStore(
 ): RateLimitStore {
   checkNames('rateLimitStore', settings, ['prefix'])
   const { prefix = 'rate-limits/' } = settings
-  return new KontikiRateLimitStore(adapterKeys(store, prefix) as Keyspace<number>, prefix)
+  const counters = adapterKeys(store, prefix) as Keyspace<number>
+  const used = usedPrefixes.get(store) ?? new Set()
+  if (used.has(prefix)) {
+    const problem = `${quoted(prefix)} belongs to another limiter, whose counters this would share`
+    const remedy = 'give each its own prefix, or use one limiter for both routes'
+    throw new OptionError('prefix', `${problem}: ${remedy}`)
+  }
+  usedPrefixes.set(store, used.add(prefix))
+  return new KontikiRateLimitStore(counters, prefix)
 }
 
 class KontikiRateLimitStore implements RateLimitStore {
   readonly prefix: string
   readonly #counters: Keyspace<number>
   #windowMs = 0
+  #hasTwoWindows = false
 
   constructor(counters: Keyspace<number>, prefix: string) {
     this.#counters = counters
@@ -57,6 +70,7 @@ class KontikiRateLimitStore implements RateLimitStore {
   }
 
   init({ windowMs }: { readonly windowMs: number }): void {
+    this.#hasTwoWindows ||= this.#windowMs > 0 && this.#windowMs !== Number(windowMs)
     this.#windowMs = Number(windowMs)
   }
 
@@ -69,6 +83,10 @@ class KontikiRateLimitStore implements RateLimitStore {
   async increment(key: string): ReturnType<RateLimitStore['increment']> {
     // The library would only log an error of `init`.
     if (!(this.#windowMs > 0)) throw new OptionError('windowMs', 'must be a positive number')
+    if (this.#hasTwoWindows) {
+      const remedy = 'call rateLimitStore for each, with its own prefix'
+      throw new OptionError('store', `serves two limiters with different windows: ${remedy}`)
+    }
     const count = await this.#counters.increment(String(key), 1, { ttl: ttlFor(this.#windowMs) })
     // A counter is negative until `decrement` has undone a late refund. The library rejects that.
     return { totalHits: Math.max(count, 1), resetTime: toDate(await this.#endOf(String(key))) }

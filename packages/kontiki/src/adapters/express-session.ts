@@ -26,6 +26,7 @@ type Callback = (error: AnySession, result?: AnySession) => void
 /** The methods that session middleware calls. They report their result to a callback. */
 export interface SessionStore {
   get(id: string, callback: Callback): void
+  /** Stores a new session. A session that a request has loaded is stored only if it exists. */
   set(id: string, session: object, callback?: Callback): void
   /** Extends a session that still exists, and changes only its cookie. */
   touch(id: string, session: object, callback?: Callback): void
@@ -61,14 +62,16 @@ export function expressSessionStore<Base extends object>(
     const problem = 'must be the module express-session, as in expressSessionStore(session, store)'
     throw new OptionError('the first argument', problem)
   }
+  const sessions = sessionsOf(store, settings)
   const base: Base = Reflect.construct(session.Store, [])
   const create = Reflect.get(base, 'createSession') as (...given: unknown[]) => StoredSession
   const createSession = (...given: unknown[]): StoredSession => {
     const loaded = create.apply(base, given)
     maxAgesAtLoad.set(loaded, loaded.cookie?.originalMaxAge)
+    sessions.markStored(loaded)
     return loaded
   }
-  return Object.assign(base, { createSession }, fastifySessionStore(store, settings))
+  return Object.assign(base, { createSession }, withCallbacks(sessions))
 }
 
 /**
@@ -83,10 +86,17 @@ export function fastifySessionStore(
   store: AdapterStore,
   settings: SessionSettings = {},
 ): FastifySessionStore {
+  return withCallbacks(sessionsOf(store, settings))
+}
+
+function sessionsOf(store: AdapterStore, settings: SessionSettings): Sessions {
   checkNames('a session store', settings, ['prefix', 'ttl'])
   const { prefix = 'sessions/', ttl = '1d' } = settings
   const keys = adapterKeys(store, prefix) as Keyspace<StoredSession>
-  const sessions = new Sessions(keys, parseTtl(ttl))
+  return new Sessions(keys, parseTtl(ttl))
+}
+
+function withCallbacks(sessions: Sessions): FastifySessionStore {
   return {
     get: (id, callback) => passToCallback(sessions.get(id), callback),
     set: (id, session, callback) => passToCallback(sessions.set(id, session), callback),
@@ -120,6 +130,8 @@ const skipUpdate = new Error('the session stays as it is')
 class Sessions {
   readonly #keys: Keyspace<StoredSession>
   readonly #defaultTtlMs: number
+  /** The session objects that requests have loaded from the store, or have already saved. */
+  readonly #stored = new WeakSet<object>()
 
   constructor(keys: Keyspace<StoredSession>, defaultTtlMs: number) {
     this.#keys = keys
@@ -130,10 +142,21 @@ class Sessions {
     return (await this.#keys.get(id))?.value ?? null
   }
 
-  async set(id: string, session: object): Promise<void> {
+  markStored(session: object): void {
+    this.#stored.add(session)
+  }
+
+  async set(id: string, session: { readonly id?: unknown }): Promise<void> {
     const value = toPlainSession(session)
     const leftMs = this.#remainingTtlMs(value)
-    await (leftMs > 0 ? this.#keys.put(id, value, { ttl: ttlFor(leftMs) }) : this.#keys.delete(id))
+    if (!(leftMs > 0)) return await this.delete(id)
+    // A slow request must not bring its session back after a logout.
+    if (this.#stored.has(session) && (session.id ?? id) === id) {
+      await this.#replace(id, leftMs, () => value)
+      return
+    }
+    await this.#keys.put(id, value, { ttl: ttlFor(leftMs) })
+    if (session.id === id) this.markStored(session)
   }
 
   async compareAndSet(id: string, generation: string, session: object): Promise<void> {

@@ -131,6 +131,12 @@ export class NamespaceAdapter extends ClusterAdapter implements Receiver {
     return [...(await own), ...responses.flatMap(({ sockets }) => sockets)]
   }
 
+  /** Implements `allSockets`. */
+  override async sockets(rooms: Set<Room>): Promise<Set<string>> {
+    const sockets = (await this.fetchSockets({ rooms })) as LocalSocket[]
+    return new Set(sockets.map(({ id }) => id))
+  }
+
   /** Sends a broadcast that expects acknowledgements. The result, an offset, is not used. */
   protected doPublish({ uid: _, ...message }: ClusterMessage): Promise<string> {
     const opts = 'data' in message && 'opts' in message.data ? message.data.opts : undefined
