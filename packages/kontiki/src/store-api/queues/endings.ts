@@ -3,6 +3,7 @@
  * while its claim exists, and deletes that claim. So it applies once, however often it is sent.
  */
 import { noBytes } from '../../base/bytes.ts'
+import { shortened } from '../../base/shortened.ts'
 import { quoted } from '../../library/index.ts'
 import type { Operation, TransactionRequest } from '../../store/index.ts'
 import { isTooLarge } from '../connection/pages.ts'
@@ -29,6 +30,9 @@ const backoffMsMax = 600_000
 
 /** The length of a stored error if the store is nearly full. */
 const shortErrorLength = 40
+
+/** The length of the stored reason for a missing result. */
+const resultErrorLength = 200
 
 /** A retention up to this long is applied to failed jobs even if the store is nearly full. */
 const shortRetentionMs = 60_000
@@ -170,7 +174,9 @@ export class JobEndings {
     const finishedAt = Math.floor(connection.runtime.wallClock())
     const stored = isKept && dropReason === undefined ? result : undefined
     const times = { addedAt, startedAt: startOfClaim(job.claim), finishedAt }
-    const fields = { lane, time, attempt: attempt + 1, ...times, result: stored }
+    const resultError =
+      dropReason === undefined ? undefined : shortened(messageOf(dropReason), resultErrorLength)
+    const fields = { lane, time, attempt: attempt + 1, ...times, result: stored, resultError }
     const done = isKept ? encodeRecord(fields) : noBytes
     let { keepMs } = await space.allowanceFor(done.length + sizeOf(operations))
     if (keepMs < retention.done && (await space.hasFewDoneJobs(keys, done.length)))
@@ -215,7 +221,7 @@ export class JobEndings {
     const keepsStack = mayKeepStack && (await space.hasRoomForStack(keys, bytes))
     const now = Math.floor(connection.runtime.wallClock())
     if (isLast) {
-      if (!storesError) record.error = record.error.slice(0, shortErrorLength)
+      if (!storesError) record.error = shortened(record.error, shortErrorLength)
       const failed = encodeRecord({ ...record, ...(keepsStack && { stack }), finishedAt: now })
       // If space is short, store the job without an expiry: expiries count against the quota.
       const expires = storesError || retention.failed <= shortRetentionMs

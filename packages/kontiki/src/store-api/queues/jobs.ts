@@ -73,6 +73,8 @@ export interface Job<Input = unknown, Result = unknown> {
   readonly input?: Input
   /** What the handler has returned. */
   readonly result?: Result
+  /** Why the job is done without the value that its handler has returned. Otherwise absent. */
+  readonly resultError?: string
   /** The message of the last failed attempt. Absent when the job is done. */
   readonly error?: string
   /** The beginning of the stack trace of `error`, if the job has failed in its handler. */

@@ -50,6 +50,8 @@ export interface JobRecord extends Place {
   readonly attempt: number
   readonly input?: unknown
   readonly result?: unknown
+  /** Why a job that is done has no `result`, although its handler has returned one. */
+  readonly resultError?: string | undefined
   readonly error?: string
   /** The stack trace of `error`, once the job has failed. */
   readonly stack?: string | undefined
@@ -70,11 +72,11 @@ export function encodeRecord(record: JobRecord): Uint8Array {
 export function decodeRecord(value: Uint8Array): JobRecord | null {
   try {
     const record = JSON.parse(textOf(value)) as JobRecord
-    const { lane, time, attempt, error = '', stack = '' } = record
+    const { lane, time, attempt, error = '', stack = '', resultError = '' } = record
     const { addedAt = 0, startedAt = 0, finishedAt = 0, attempts = 0, backoffMs = 0 } = record
     const numbers = [time, attempt, addedAt, startedAt, finishedAt, attempts, backoffMs]
     const hasNumbers = numbers.every((one) => Number.isInteger(one) && one >= 0)
-    const hasStrings = typeof error === 'string' && typeof stack === 'string'
+    const hasStrings = [error, stack, resultError].every((one) => typeof one === 'string')
     return hasNumbers && hasStrings && lanes.includes(lane) ? record : null
   } catch {
     return null

@@ -1,4 +1,5 @@
 /** The texts that a job keeps of its error. They are bounded, as they count towards the quota. */
+import { shortened } from '../../base/shortened.ts'
 import { quoted } from '../../library/index.ts'
 
 const storedErrorLimits = { length: 2000, parts: 10, stackLength: 2000, stackTitleLength: 200 }
@@ -14,7 +15,7 @@ export function messageOf(error: unknown): string {
       for (const inner of [cause, errors].flat())
         if (parts.size < storedErrorLimits.parts) parts.add(inner)
     }
-    return (text.slice(2) || quoted(error)).slice(0, storedErrorLimits.length)
+    return shortened(text.slice(2) || quoted(error), storedErrorLimits.length)
   } catch {
     return 'an error that cannot be read'
   }
@@ -27,8 +28,8 @@ export function stackOf(error: unknown): string | undefined {
     const callsAt = typeof stack === 'string' ? stack.search(/\n[ \t]+at /) : -1
     if (callsAt < 0) return undefined
     // The job has the message already, and a long one would leave no room for the calls.
-    const title = stack.slice(0, Math.min(callsAt, storedErrorLimits.stackTitleLength))
-    return title + stack.slice(callsAt, callsAt + storedErrorLimits.stackLength - title.length)
+    const title = shortened(stack, Math.min(callsAt, storedErrorLimits.stackTitleLength))
+    return shortened(title + stack.slice(callsAt), storedErrorLimits.stackLength)
   } catch {
     return undefined
   }

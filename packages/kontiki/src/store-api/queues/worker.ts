@@ -1,6 +1,6 @@
 /** `queue.work`: runs jobs under a lease, and gets a new lease after each loss, until stopped. */
 import { withSubject } from '../../base/errors.ts'
-import { quoted, waitAtMost, withRequestSpans } from '../../library/index.ts'
+import { onAbort, quoted, waitAtMost, withRequestSpans } from '../../library/index.ts'
 import type { Operation } from '../../store/index.ts'
 import { isTemporary, retryMs, withRetry } from '../connection/retry.ts'
 import type { TransactionParts } from '../keys/keyspace.ts'
@@ -22,6 +22,11 @@ const revocationTimeoutMs = 1000
 /** The same error of the worker itself is reported at most once in this time. */
 const reportIntervalMs = 60_000
 
+/** A stopped worker waits this long for its callbacks, even if `grace` is over. */
+const callbacksTimeoutMs = 3000
+
+type PendingCallbacks = Set<Promise<void>>
+
 /** What the parts of a worker share. */
 export interface Worker extends QueueAccess {
   readonly space: StoreSpace
@@ -38,9 +43,24 @@ export interface Worker extends QueueAccess {
   readonly report: (error: unknown, id?: string, failed?: FailedAttempt) => Promise<void>
   /** Calls the program's `onDone`, if it has one. It never throws. */
   readonly reportDone?: WorkSettings['onDone']
+  /** The calls of `onError` and `onDone` that have not ended. */
+  readonly callbacks: PendingCallbacks
 }
 
 export async function work(worker: Worker, stopped: AbortSignal): Promise<void> {
+  const { callbacks, connection, rules } = worker
+  const { runtime } = connection
+  let graceEndMs = 0
+  onAbort(stopped, () => {
+    graceEndMs = runtime.now() + rules.graceMs
+  })
+  await runShifts(worker, stopped)
+  if (callbacks.size === 0) return
+  const graceLeftMs = connection.closed.aborted ? 0 : graceEndMs - runtime.now()
+  await waitAtMost(runtime, Math.max(graceLeftMs, callbacksTimeoutMs), Promise.all(callbacks))
+}
+
+async function runShifts(worker: Worker, stopped: AbortSignal): Promise<void> {
   const { connection, keys, rules } = worker
   const { leases } = connection
   while (!stopped.aborted) {
@@ -64,6 +84,7 @@ export async function work(worker: Worker, stopped: AbortSignal): Promise<void> 
 export function createErrorReporter(
   { connection: { runtime }, keys }: QueueAccess,
   onError: WorkSettings['onError'],
+  callbacks: PendingCallbacks,
 ): Worker['report'] {
   const warn = (error: unknown, id?: string): void => {
     const problem = `of the queue ${quoted(keys.name)} has failed: ${quoted(messageOf(error))}`
@@ -80,14 +101,26 @@ export function createErrorReporter(
     }
     await (onError && failed ? onError(error, id, failed) : (onError ?? warn)(error, id))
   }
-  return (...given) => withRequestSpans(() => report(...given)).catch((thrown) => warn(thrown))
+  return (...given) => {
+    const call = withRequestSpans(() => report(...given)).catch((thrown) => warn(thrown))
+    return track(callbacks, call)
+  }
 }
 
 /** Returns the function that calls `onDone`. Its errors go to `report`, and change no job. */
 export function createDoneReporter(
   onDone: WorkSettings['onDone'],
   report: Worker['report'],
+  callbacks: PendingCallbacks,
 ): Worker['reportDone'] {
   if (onDone === undefined) return undefined
-  return (...given) => void withRequestSpans(async () => onDone(...given)).catch(report)
+  return (...given) => {
+    const call = withRequestSpans(async () => void (await onDone(...given))).catch(report)
+    void track(callbacks, call)
+  }
+}
+
+function track(callbacks: PendingCallbacks, call: Promise<void>): Promise<void> {
+  callbacks.add(call)
+  return call.then(() => void callbacks.delete(call))
 }
