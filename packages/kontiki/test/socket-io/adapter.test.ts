@@ -189,6 +189,13 @@ describe('a request to the other servers', () => {
     expect(await io.fetchSockets()).toHaveLength(2)
   })
 
+  test('by allSockets finds the clients of all servers', async () => {
+    const { a, b } = await startPair()
+    await b.socket.join('room')
+    expect(await a.io.allSockets()).toEqual(new Set([a.socket.id, b.socket.id]))
+    expect(await a.io.in('room').allSockets()).toEqual(new Set([b.socket.id]))
+  })
+
   test('returns more sockets than fit into one message', async () => {
     const { a, b } = await startPair()
     const added = await Promise.all(Array.from({ length: 150 }, () => b.connect()))

@@ -177,6 +177,28 @@ describe('a session store', () => {
     }
   })
 
+  test('saves new and regenerated sessions, but none that has ended meanwhile', async () => {
+    const { ada } = open()
+    class Store {
+      createSession = (_request: unknown, data: object) => ({ ...data, id: 'id' })
+    }
+    const sessions = expressSessionStore({ Store }, ada)
+    const save = promisify(sessions.set)
+    const stored = async (id: string) => (await ada.get(`sessions/${id}`))?.value
+    const created = { id: 'id', user: 'ada' }
+    await save('id', created)
+    const loaded = Object.assign(sessions.createSession({}, created), { page: 1 })
+    await save('id', loaded)
+    expect(await stored('id')).toMatchObject({ page: 1 })
+    await sessionsOf(ada).destroy('id')
+    await save('id', loaded)
+    await save('id', created)
+    expect(await stored('id')).toBeUndefined()
+    await save('copy', loaded)
+    await save('id', { id: 'id', user: 'bob' })
+    expect([await stored('copy'), await stored('id')]).toMatchObject([{ page: 1 }, { user: 'bob' }])
+  })
+
   test('reports an outage, and not a missing session', async () => {
     const { cluster, ada } = open()
     cluster.partition(['ada'])
@@ -221,6 +243,16 @@ describe('the store for express-rate-limit', () => {
     const counts = []
     for (let hit = 0; hit < 3; hit++) counts.push((await other.increment('client')).totalHits)
     expect(counts).toEqual([1, 2, 3])
+  })
+
+  test('refuses a second limiter that would share the counters', async () => {
+    const { ada } = open()
+    const limiter = limiterOf(ada)
+    expect(() => rateLimitStore(ada)).toThrow('give each its own prefix')
+    limiter.init({ windowMs: 60_000 })
+    expect((await limiter.increment('client')).totalHits).toBe(1)
+    limiter.init({ windowMs: 1000 })
+    await expect(limiter.increment('client')).rejects.toThrow('two limiters')
   })
 
   test('resets only the counters of its prefix', async () => {
