@@ -155,7 +155,13 @@ async function jobs(
   const short = (text = '-'): string => printable(text.replace(/^(.{60}).+/su, '$1…'))
   const rows = found.map(({ id, attempt, dueAt, input, result = input, resultError, error }) => {
     const due = new Date(dueAt).toJSON()
-    return [printable(id), `${attempt}`, due, short(JSON.stringify(result)), short(error ?? resultError)]
+    return [
+      printable(id),
+      `${attempt}`,
+      due,
+      short(JSON.stringify(result)),
+      short(error ?? resultError),
+    ]
   })
   const titles = ['id', 'attempts', 'due', state === 'done' ? 'result' : 'input', 'error']
   const columns = titles.map((title) => ({ title }))

@@ -1,7 +1,7 @@
 /** A queue leaves room in its store, for its workers and for other keys. */
 import type { JobRun, Queue } from 'kontiki'
 import { expect, test } from 'vitest'
-import { contentsOf, hang, jobsOf, none, numbers, open } from './queues.ts'
+import { all, contentsOf, hang, jobsOf, none, numbers, open } from './queues.ts'
 
 const quotaBytes = 1024 * 1024
 const kilobyte = 'x'.repeat(1000)
@@ -120,6 +120,23 @@ test.each([630, 730, 900])('beside %i kB of other keys, an id lasts for keep', a
   void ada.queue('q').work(() => {})
   await cluster.run(70_000)
   expect((await queue.get('hook'))?.state).toBe('done')
+})
+
+test.each([
+  ['nothing', undefined],
+  ['a large result', kilobyte.repeat(3)],
+])('workers that return %s drain a full store, and all chosen ids last', async (_, result) => {
+  const { cluster, ada, bob, queue } = await openSmall()
+  let next = 0
+  const add = () => codeOf(queue.add(undefined, { id: `${next++}` }))
+  while (!(await Promise.all(numbers(50).map(add))).includes('noSpace'));
+  const { waiting } = await queue.counts()
+  void ada.queue('q').work(() => result, { concurrency: 16 })
+  await cluster.run(65_000)
+  expect(await queue.counts()).toEqual({ ...none, done: waiting })
+  await bob.lock('lock', () => bob.put('session', kilobyte))
+  const jobs = await all(queue.jobs('done'))
+  expect(jobs.filter((job) => job.result !== result && !job.resultError)).toEqual([])
 })
 
 test('cancel, resume and clear work in a full store', async () => {

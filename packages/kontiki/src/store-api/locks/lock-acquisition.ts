@@ -343,7 +343,8 @@ class LockAttempt {
         if (status === 'fulfilled') return true
       }
       // A closed store aborts the signal, but the lock lasts until its lease expires.
-      if (!lease.isValid) return lease.signal.reason === closed.reason && leases.outlastsClose(lease)
+      if (!lease.isValid)
+        return lease.signal.reason === closed.reason && leases.outlastsClose(lease)
       // The watch may not have reported a deletion yet, as when the holder blocked the event loop.
       return await this.#confirmKeysExist(requestTimeoutMinMs).then(
         () => true,

@@ -13,7 +13,9 @@ import {
   decodeRecord,
   delayedPlace,
   encodeRecord,
+  encodeWithin,
   invalidRecord,
+  isGeneratedId,
   type JobRecord,
   laneOf,
   type Place,
@@ -168,7 +170,7 @@ export class JobEndings {
     { result, dropReason }: Done,
     operations: readonly Operation[],
   ): Promise<Ending> {
-    const { connection, keys, retention, space } = this.#worker
+    const { connection, retention } = this.#worker
     const isKept = retention.done > 0
     const { lane, time, attempt, addedAt } = record
     const finishedAt = Math.floor(connection.runtime.wallClock())
@@ -177,18 +179,7 @@ export class JobEndings {
     const resultError =
       dropReason === undefined ? undefined : shortened(messageOf(dropReason), resultErrorLength)
     const fields = { lane, time, attempt: attempt + 1, ...times, result: stored, resultError }
-    const done = isKept ? encodeRecord(fields) : noBytes
-    let { keepMs } = await space.allowanceFor(done.length + sizeOf(operations))
-    if (keepMs < retention.done && (await space.hasFewDoneJobs(keys, done.length)))
-      keepMs = Infinity
-    if (keepMs < retention.done) {
-      connection.runtime.warn?.(
-        'KONTIKI_JOBS_KEPT_BRIEFLY',
-        `the store is short of space, so the queue ${quoted(keys.name)} keeps done jobs for ` +
-          `only ${keepMs / 1000} s: lower keep, delete keys, or raise the quota`,
-      )
-    }
-    keepMs = Math.min(keepMs, retention.done)
+    const { done, keepMs } = await this.#whatToKeep(job, fields, sizeOf(operations))
     const moved = this.#moveToFinalState(job, 'done', done, keepMs, operations)
     const ending = { ...moved, changes: operations, done: { result, dropReason } }
     if (stored === undefined) return ending
@@ -196,6 +187,28 @@ export class JobEndings {
       return this.#successTransaction(job, record, { result, dropReason }, operations)
     }
     return { ...ending, withoutResult }
+  }
+
+  /** Returns the stored record of a done job, and its lifetime. Both depend on the free space. */
+  async #whatToKeep(job: ClaimedJob, record: JobRecord, changesBytes: number) {
+    const { connection, keys, retention, space } = this.#worker
+    const done = retention.done > 0 ? encodeRecord(record) : noBytes
+    const { keepMs, isNearlyFull } = await space.allowanceFor(done.length + changesBytes)
+    const everything = { done, keepMs: retention.done }
+    if (keepMs >= retention.done || (await space.hasFewDoneJobs(keys, done.length))) {
+      return everything
+    }
+    // An id that the program has chosen prevents duplicates, so it stays for the whole time.
+    if (!isGeneratedId(job.id, record)) {
+      if (!isNearlyFull) return everything
+      return { ...everything, done: encodeWithin(record, job.stored.length) }
+    }
+    connection.runtime.warn?.(
+      'KONTIKI_JOBS_KEPT_BRIEFLY',
+      `the store is short of space, so the queue ${quoted(keys.name)} keeps done jobs with ` +
+        `generated ids for only ${keepMs / 1000} s: lower keep, delete keys, or raise the quota`,
+    )
+    return { done, keepMs }
   }
 
   #warnOfDroppedResult(reason: unknown): void {
@@ -216,15 +229,15 @@ export class JobEndings {
     const isLast = this.#isLast(before, error)
     const errorBytes = record.error.length + (isLast ? (stack?.length ?? 0) : 0)
     const bytes = job.stored.length + errorBytes
-    const { storesError } = await space.allowanceFor(bytes)
-    const mayKeepStack = isLast && storesError && stack !== undefined && retention.failed > 0
+    const { isNearlyFull } = await space.allowanceFor(bytes)
+    const mayKeepStack = isLast && !isNearlyFull && stack !== undefined && retention.failed > 0
     const keepsStack = mayKeepStack && (await space.hasRoomForStack(keys, bytes))
     const now = Math.floor(connection.runtime.wallClock())
     if (isLast) {
-      if (!storesError) record.error = shortened(record.error, shortErrorLength)
+      if (isNearlyFull) record.error = shortened(record.error, shortErrorLength)
       const failed = encodeRecord({ ...record, ...(keepsStack && { stack }), finishedAt: now })
       // If space is short, store the job without an expiry: expiries count against the quota.
-      const expires = storesError || retention.failed <= shortRetentionMs
+      const expires = !isNearlyFull || retention.failed <= shortRetentionMs
       const keepMs = expires ? retention.failed : undefined
       return { ...this.#moveToFinalState(job, 'failed', failed, keepMs), last: { error } }
     }
@@ -232,7 +245,7 @@ export class JobEndings {
     const doubled = firstBackoffMs * 2 ** Math.min(before.attempt, 30)
     const backoffMs = Math.min(doubled, Math.max(firstBackoffMs, backoffMsMax))
     const place = delayedPlace(priorityOf(record.lane), now + backoffShare * backoffMs)
-    const waiting = { ...(storesError ? record : before), ...place, attempt: record.attempt }
+    const waiting = { ...(isNearlyFull ? before : record), ...place, attempt: record.attempt }
     return this.#waitAgain(job, waiting)
   }
 

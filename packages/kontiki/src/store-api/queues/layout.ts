@@ -68,6 +68,45 @@ export function encodeRecord(record: JobRecord): Uint8Array {
   return Buffer.from(JSON.stringify(record))
 }
 
+/** In the quota, a `done` key with its expiry takes this much more than the keys of its job. */
+const doneKeyExtraBytes = 80
+
+/** The size of a done job's record without its timestamps, and with at most a tiny result. */
+const briefRecordBytes = 96
+
+/**
+ * Encodes a new job whose id the program has chosen. Spaces reserve the room that the id needs once
+ * the job is done, so a backlog that `add` has accepted cannot outgrow the store.
+ */
+export function encodeWithRoomForId(record: JobRecord): Uint8Array {
+  return Buffer.from(JSON.stringify(record).padEnd(briefRecordBytes + doneKeyExtraBytes))
+}
+
+/** Encodes as much of a done job as fits into the room of its record before, of `freedBytes`. */
+export function encodeWithin(record: JobRecord, freedBytes: number): Uint8Array {
+  const { lane, time, attempt, result, resultError } = record
+  const bytesMax = Math.max(briefRecordBytes, freedBytes - doneKeyExtraBytes)
+  const choices = [record, { lane, time, attempt, result, resultError }].map(encodeRecord)
+  const withoutResult = { lane, time, attempt, resultError: 'the store was nearly full' }
+  return choices.find(({ length }) => length <= bytesMax) ?? encodeRecord(withoutResult)
+}
+
+const idTimeDigits = 11
+
+/** A generated id begins with a time that is at most this far from its job's `addedAt`. */
+const idTimeToleranceMs = 10_000
+
+/** Returns a new id. Such ids increase, so they are adjacent in the index, and sort by age. */
+export function generateId(microseconds: number, random: bigint): string {
+  return microseconds.toString(36).padStart(idTimeDigits, '0') + random.toString(36)
+}
+
+/** Whether `add` has generated a job's id, so that the id prevents no duplicates. */
+export function isGeneratedId(id: string, { addedAt = Number.NaN }: JobRecord): boolean {
+  const idMs = Number.parseInt(id.slice(0, idTimeDigits), 36) / 1000
+  return id.length > idTimeDigits && Math.abs(idMs - addedAt) <= idTimeToleranceMs
+}
+
 /** Decodes a job's record. Returns null if the value is invalid. */
 export function decodeRecord(value: Uint8Array): JobRecord | null {
   try {

@@ -16,7 +16,8 @@ import type { JobPriority } from './layout.ts'
 export interface QueueSettings {
   /**
    * How long a job that is done keeps its result and its id: seconds, or a text such as `1d`. False
-   * keeps nothing. A store that is short of space shortens this time. Default: `1h`.
+   * keeps nothing. A store that is short of space shortens this time for generated ids.
+   * Default: `1h`.
    */
   readonly keep?: number | string | false | undefined
   /** How long a failed job keeps its input and its error. Default: `7d`. */

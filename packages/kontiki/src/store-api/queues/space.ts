@@ -18,21 +18,21 @@ const quotaShareMax = quotaShares.jobs
 /** How much of a job's outcome is kept once the store uses more than `share` of its quota. */
 interface StorageAllowance {
   readonly share: number
-  /** The longest time for which a done job is kept. A failed job is never deleted early. */
+  /** The longest time for which a done job with a generated id is kept. */
   readonly keepMs: number
-  /** Whether there is room to store a failed job's full error text, and an expiry for the job. */
-  readonly storesError: boolean
+  /** Whether a job that ends must not take more room than before. */
+  readonly isNearlyFull: boolean
 }
 
-const fullAllowance: StorageAllowance = { share: 0, keepMs: Infinity, storesError: true }
+const fullAllowance: StorageAllowance = { share: 0, keepMs: Infinity, isNearlyFull: false }
 
 const reducedAllowances: readonly StorageAllowance[] = [
   // Nearly full: keep very little, as the outcomes of a backlog can be larger than its inputs.
-  { share: 0.85, keepMs: 1000, storesError: false },
+  { share: 0.85, keepMs: 1000, isNearlyFull: true },
   // Close to `quotaShareMax`: done jobs expire soon, to leave room for new jobs.
-  { share: 0.7, keepMs: 10_000, storesError: true },
+  { share: 0.7, keepMs: 10_000, isNearlyFull: false },
   // Under a steady load, this shorter retention holds the usage near 60 % of the quota.
-  { share: 0.6, keepMs: 60_000, storesError: true },
+  { share: 0.6, keepMs: 60_000, isNearlyFull: false },
 ]
 
 /**
@@ -128,7 +128,7 @@ export class StoreSpace {
 
   /**
    * Whether a queue's done jobs, with one more of this size, take less space than is left for new
-   * jobs. A shorter retention would then free little, but would end the protection of their ids.
+   * jobs. A shorter retention would then free little.
    */
   async hasFewDoneJobs(keys: QueueKeys, bytes: number): Promise<boolean> {
     const size = this.#sizeWithJob(keys, 'done', bytes)
