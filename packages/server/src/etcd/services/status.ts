@@ -117,6 +117,13 @@ async function sendBackup(
 ): Promise<void> {
   await requireNewestData(member)
   by.require('root')
+  const others = member.machine.features.active?.names.flatMap((name) => {
+    return /^machines\.([\w-]+)@/.exec(name)?.[1] ?? []
+  })
+  if (others?.length) {
+    const problem = `a snapshot in etcd's format has only keys, and would lack ${others.join(', ')}`
+    throw etcdError(Status.FAILED_PRECONDITION, `${problem}; use 'kontiki backup' instead`)
+  }
   await sendSnapshot(member.machine, member.server.status().lastApplied, call, votersOf(member))
 }
 
