@@ -25,7 +25,7 @@ interface Wal {
   readonly last: Position
   /** All membership changes, and all entries that the database has not applied. */
   readonly entries: readonly WalEntry[]
-  /** Whether an entry writes a key of etcd's API version 2. */
+  /** Whether an entry after `fromIndex` writes a key of etcd's API version 2. */
   readonly hasV2Keys: boolean
 }
 
@@ -60,7 +60,7 @@ export function readWal(
       // An entry overwrites all earlier-written entries with the same or a higher index.
       while ((entries.at(-1)?.index ?? -1) >= last.index) entries.pop()
       const isMembershipChange = data.number(1) !== 0
-      hasV2Keys ||= !isMembershipChange && writesV2Key(data.message(4))
+      hasV2Keys ||= !isMembershipChange && last.index > fromIndex && writesV2Key(data.message(4))
       if (!isMembershipChange && last.index <= appliedIndex) continue
       entries.push({ ...last, isMembershipChange, data: Buffer.from(data.bytes(4)) })
     }
@@ -71,7 +71,8 @@ export function readWal(
 
 /** Whether a request writes a v2 key. A v2 request has a method in field 2, a path in field 3. */
 function writesV2Key(request: Fields): boolean {
-  return request.bytes(2).length > 0 && Buffer.from(request.bytes(3)).indexOf('/1/') === 0
+  const method = Buffer.from(request.bytes(2)).toString()
+  return /^(PUT|POST)$/.test(method) && Buffer.from(request.bytes(3)).indexOf('/1/') === 0
 }
 
 /** Yields the type and the content of each record. A partly written last record is left out. */

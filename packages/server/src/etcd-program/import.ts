@@ -42,6 +42,12 @@ import { requireEtcdStopped } from './running-etcd.ts'
 const pollIntervalMs = 250
 const statusTimeoutMs = 2000
 
+/** Until its next snapshot, etcd's log still has the writes of keys that have been deleted. */
+const v2KeysMessage =
+  "etcd's data has keys of its API version 2, which an import would lose; start etcd again with " +
+  '--enable-v2 --snapshot-count=1, copy what you need, and delete them with ' +
+  'ETCDCTL_API=2 etcdctl rm --recursive; then put any key twice, so that etcd saves a snapshot'
+
 interface ImportSettings extends ServeSettings {
   readonly walDir: string
   /** Whether this member continues without the others. */
@@ -139,6 +145,7 @@ async function participateInImport(
   if (listed === undefined && !isForced) {
     throw new Error(`the member in ${dataDir} was removed; add it again, with an empty --data-dir`)
   }
+  if (etcd.hasV2Keys) throw new Error(v2KeysMessage)
   const kept = etcd.members.filter((one) => one === listed || !isForced)
   checkAddresses(kept, log)
   await requireEtcdStopped(kept, tls)
@@ -158,7 +165,6 @@ async function participateInImport(
     etcdRevision: etcd.revision,
   }
   const own = { id: etcd.memberId, name, address, isLearner, serverId, incarnation: null, progress }
-  if (etcd.hasV2Keys) log.write('warn', 'import', "keys of etcd's API version 2 are not imported")
   let members: readonly Candidate[] | null = [own]
   if (!isForced && etcd.members.length > 1) {
     if (!isResumed) {

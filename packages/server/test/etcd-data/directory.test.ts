@@ -223,3 +223,13 @@ test('promotions and new addresses count, which the database of etcd 3.5 lacks',
     hasV2Keys: false,
   })
 })
+
+test.each([
+  ['PUT', 6, true],
+  ['QGET', 6, false],
+  // The snapshot of entry 5 has no keys, so this one has been deleted.
+  ['PUT', 5, false],
+])('a request %s of API version 2 in entry %i counts as a key: %s', async (method, index, has) => {
+  const wal = walOf(request(index, 2, { 2: method, 3: '/1/color' }))
+  expect((await open(wal)).hasV2Keys).toBe(has)
+})

@@ -231,3 +231,24 @@ test('a cluster with TLS that has grown keeps its voters and its learner', {
   expect(await valuesAt(b.client)).toEqual({ color: 'green' })
   await expect.poll(() => membersAt(a.client), { timeout: 60_000 }).toEqual(before)
 })
+
+test('keys of API version 2 stop the import, until they are deleted', { timeout }, async () => {
+  const [a] = await machinesFor('a')
+  const callV2 = async (method: string, path: string): Promise<void> => {
+    expect((await fetch(`${a.client.url}/v2/keys/${path}`, { method })).ok).toBe(true)
+  }
+  await ready(a.startEtcd('--enable-v2'))
+  await callV2('PUT', 'network/config?value=10.1.0.0')
+  await a.stop()
+  const { status, stderr } = await a.startKontiki().ended
+  expect([status, readdirSync(a.dataDir)]).toEqual([1, ['member']])
+  expect(stderr).toContain('keys of its API version 2, which an import would lose')
+
+  await ready(a.startEtcd('--enable-v2', '--snapshot-count=1'))
+  await callV2('DELETE', 'network?recursive=true')
+  await a.client.put('key', 'first')
+  await a.client.put('key', 'second')
+  await a.stop()
+  await ready(a.startKontiki())
+  expect(await valuesAt(a.client)).toEqual({ key: 'second' })
+})
