@@ -34,7 +34,9 @@ export function contentOf(path: string): Record<string, unknown> {
       integrity: all('PRAGMA integrity_check'),
       version: all('PRAGMA user_version'),
       schema: all('SELECT type, name, sql FROM sqlite_schema ORDER BY name'),
-      found: all("SELECT rowid, body FROM search WHERE search MATCH 'later'"),
+    }
+    if (all("SELECT 1 FROM sqlite_schema WHERE name = 'search'").length > 0) {
+      content.found = all("SELECT rowid, body FROM search WHERE search MATCH 'later'")
     }
     const tables = `SELECT name, wr FROM pragma_table_list
       WHERE type = 'table' AND name NOT GLOB 'sqlite_*schema'`

@@ -62,12 +62,12 @@ const statusTimeoutMs = 5000
 
 const noCommitMessage = 'the transaction has no COMMIT, so it is rolled back'
 
-/** A virtual table creates its own tables, and quotes their names in this way. As in sqlite3. */
-const loadableSql =
-  "iif(sql GLOB 'CREATE TABLE ''*', 'CREATE TABLE IF NOT EXISTS' || substr(sql, 13), sql) AS sql"
+/** A virtual table creates its shadow tables itself, so `.schema` leaves them out. */
+const schemaQuery = `SELECT sql FROM sqlite_schema WHERE sql NOT NULL
+  AND NOT (type = 'table' AND name IN (SELECT name FROM pragma_table_list WHERE type = 'shadow'))`
 const dotCommandQueries = new Map([
   ['.tables', "SELECT name FROM sqlite_schema WHERE type IN ('table', 'view')"],
-  ['.schema', `SELECT ${loadableSql} FROM sqlite_schema WHERE sql NOT NULL`],
+  ['.schema', schemaQuery],
 ])
 const userObjectsFilter = "AND name NOT GLOB 'sqlite_*' AND name NOT GLOB '_kontiki_*'"
 const commands =

@@ -9,6 +9,7 @@ import { type Deadline, warnOnce } from 'kontiki/internal/library'
 import { allRows, type Run } from '../engine/all-rows.ts'
 import { openDriver } from '../engine/driver.ts'
 import { refusal, SqlError } from '../engine/errors.ts'
+import { requotedDefinitions } from '../engine/foreign-definitions.ts'
 import { statementsOf, tokensOf } from '../engine/sql-text.ts'
 import { decodeResponse, encode, type PackedTable } from '../engine/values.ts'
 import { type Schema, schemaAfter } from './definitions.ts'
@@ -87,17 +88,22 @@ function checkLineEnds(migrations: readonly string[], done: number): void {
   }
 }
 
-/** Returns a file's schema; empty without a driver, or if unreadable (the import reports that). */
+/**
+ * Returns a file's schema; empty without a driver, or if unreadable (the import reports that).
+ * Throws for a definition with which the database could not be exported again.
+ */
 export function schemaOfFile(path: string): Schema {
   try {
     if (!statSync(path).isFile()) return new Map()
     const file = openDriver(realpathSync(path))
     try {
+      requotedDefinitions(file)
       return schemaOf(file.prepare(schemaQuery).all())
     } finally {
       file.close()
     }
-  } catch {
+  } catch (error) {
+    if (error instanceof SqlError) throw error
     return new Map()
   }
 }

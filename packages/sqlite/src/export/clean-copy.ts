@@ -6,8 +6,9 @@ import { helperEnvironment } from '../member/helper-process.ts'
 import type { CleanFailure } from './clean-main.ts'
 
 /**
- * Removes Kontiki's tables and the words of deleted rows from the file `copy`. With `compactPath`,
- * also writes the result to that new file, without free pages. Settles when the process has ended.
+ * Removes Kontiki's tables, except a record of migrations, and the words of deleted rows from the
+ * file `copy`. With `compactPath`, also writes the result to that new file, without free pages.
+ * Settles when the process has ended.
  */
 export function cleanCopy(
   copy: string,

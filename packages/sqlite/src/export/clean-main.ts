@@ -2,6 +2,7 @@
 import { writeFileSync } from 'node:fs'
 import { type Driver, openDriver, quotedName } from '../engine/driver.ts'
 import { codeOf } from '../engine/errors.ts'
+import { requotedDefinitions } from '../engine/foreign-definitions.ts'
 import { optimizeFullTextIndexes } from '../engine/full-text.ts'
 
 export interface CleanFailure {
@@ -17,9 +18,22 @@ function clean(file: Driver): void {
   file.exec(`PRAGMA locking_mode = EXCLUSIVE; PRAGMA synchronous = OFF;
     PRAGMA journal_mode = DELETE; PRAGMA foreign_keys = OFF`)
   for (const name of file.prepare(internalTablesQuery).all().flat()) {
+    // Without this record, a program would run its migrations again after an import.
+    if (name === '_kontiki_migrations' && file.prepare(`SELECT 1 FROM ${name}`).get()) continue
     file.exec(`DROP TABLE ${quotedName(name)}`)
   }
   optimizeFullTextIndexes(file)
+  requoteStrings(file)
+}
+
+function requoteStrings(file: Driver): void {
+  const definitions = requotedDefinitions(file)
+  if (definitions.size === 0) return
+  file.allowSchemaWrites()
+  file.exec('PRAGMA writable_schema = ON')
+  const update = file.prepare('UPDATE sqlite_schema SET sql = ? WHERE name = ? AND rootpage > 0')
+  for (const [name, sql] of definitions) update.run(sql, name)
+  file.exec('PRAGMA writable_schema = RESET')
 }
 
 /** Unlike a plain VACUUM, this keeps all rowids. */
@@ -27,15 +41,7 @@ function writeCompactFile(file: Driver, path: string): void {
   writeFileSync(path, '', { mode: 0o600 })
   // The new file inherits this setting. Without it, a page that is split keeps its old cells.
   file.exec('PRAGMA secure_delete = ON')
-  try {
-    file.prepare('VACUUM INTO ?').run(path)
-  } catch (error) {
-    // An imported file can have such a definition, and the drivers cannot create it again.
-    if (!/should this be a string literal/.test(String(error))) throw error
-    const problem = 'a definition in the schema has a string in double quotes'
-    const remedy = 'run `kontiki sql .dump | sqlite3 FILE` instead'
-    throw new Error(`${problem} (${(error as Error).message}): ${remedy}`)
-  }
+  file.prepare('VACUUM INTO ?').run(path)
 }
 
 const [copy = '', compactPath = ''] = process.argv.slice(2)

@@ -50,7 +50,7 @@ function* statementsOf(file: Driver): Generator<string> {
       yield* insertsOf(file, table.name, rowidToKeep(file, table.name))
     }
   }
-  if (tables.some(({ sql }) => tokensOf(sql).some(({ text }) => text === 'autoincrement'))) {
+  if (tables.some(hasCounter)) {
     yield 'DELETE FROM sqlite_sequence;'
     yield* insertsOf(file, 'sqlite_sequence', undefined)
   }
@@ -74,6 +74,11 @@ function definitionsIn(file: Driver): Definition[] {
 
 function isVirtual({ sql }: Definition): boolean {
   return sql.startsWith('CREATE VIRTUAL TABLE')
+}
+
+/** A virtual table can have the word AUTOINCREMENT among its arguments, where it has no effect. */
+function hasCounter(table: Definition): boolean {
+  return !isVirtual(table) && tokensOf(table.sql).some(({ text }) => text === 'autoincrement')
 }
 
 /** Running the definition would create the shadow tables, which the dump has with their rows. */
