@@ -57,14 +57,29 @@ interface Backup {
 
 /** Returns null if the file is no backup of Kontiki. Checks its size, but not its checksum. */
 export function readBackup(file: ReadableFile): Backup | null {
-  const beginning = file.read(0, Math.min(file.size, headerBytesMax))
-  const start = beginning.indexOf('\n') + 1
-  const header = parseHeader(beginning.subarray(0, start))
+  const line = firstLineOf(file)
+  const start = line.length
+  const header = parseHeader(line)
   if (header === null) return null
   const expected = start + header.size + paddingAfter(header.size) + backupHashBytes
   if (file.size !== expected)
     throw damaged(file, `it has ${file.size} bytes instead of ${expected}`)
   return { header, content: () => partsOf(file, start, start + header.size) }
+}
+
+/** Whether a file begins as a backup of Kontiki does. The rest may be damaged. */
+export function isBackupFile(name: string): boolean {
+  const file = openBackupFile(name)
+  try {
+    return parseHeader(firstLineOf(file)) !== null
+  } finally {
+    file.close()
+  }
+}
+
+function firstLineOf(file: ReadableFile): Buffer {
+  const beginning = file.read(0, Math.min(file.size, headerBytesMax))
+  return beginning.subarray(0, beginning.indexOf('\n') + 1)
 }
 
 function parseHeader(line: Buffer): BackupHeader | null {

@@ -34,7 +34,7 @@ import { interruption } from '../cli/signals.ts'
 import { bcryptCosts, EtcdSnapshot, isBcrypt, isBolt, nameOf } from '../etcd/index.ts'
 import { databaseName } from '../service/settings.ts'
 import { checkDatabases } from './backup-databases.ts'
-import { openBackupFile, readBackup } from './backup-file.ts'
+import { isBackupFile, openBackupFile, readBackup } from './backup-file.ts'
 import { bumpRevisionOption } from './bump-revision.ts'
 import {
   createDirectory,
@@ -74,7 +74,7 @@ const progressIntervalMs = 2000
 
 /** Writes a backup and returns its size. The file gets its final name once it is durable. */
 async function writeBackup(file: string, admin: Admin, signal: AbortSignal): Promise<number> {
-  await requireReplaceable(file)
+  await requireReplaceable(file, { name: 'a file of kontiki backup', matches: isBackupFile })
   const partial = newPartialPath(file)
   let shownAt = performance.now()
   let totalBytes = 0

@@ -11,14 +11,23 @@ export function newPartialPath(file: string): string {
   return `${file}.${process.pid}.${randomBytes(4).toString('hex')}.part`
 }
 
-/** Throws if the path exists and is not a regular file: a rename would destroy a device or pipe. */
-export async function requireReplaceable(file: string): Promise<void> {
+/** A kind of file that a command writes, and so may replace. */
+interface FileKind {
+  readonly name: string
+  matches(file: string): boolean | Promise<boolean>
+}
+
+/** Throws if a rename to the path would destroy a device, a pipe, or a file of another kind. */
+export async function requireReplaceable(file: string, kind: FileKind): Promise<void> {
   const existing = await stat(file).catch(() => null)
   if (existing === null) return
   if (existing.isDirectory()) throw new Error(`${file} is a directory; name a file in it`)
   // Exclude /dev/stdout and the like, which are links to a regular file if output is redirected.
-  if (existing.isFile() && !/^\/dev\/(std(out|err)$|fd\/)/.test(file)) return
-  throw new Error(`${file} is not a regular file; save the backup in one, and copy that`)
+  if (!existing.isFile() || /^\/dev\/(std(out|err)$|fd\/)/.test(file)) {
+    throw new Error(`${file} is not a regular file; save the backup in one, and copy that`)
+  }
+  if (existing.size === 0 || (await kind.matches(file))) return
+  throw new Error(`${file} exists, and is not ${kind.name}; name another file`)
 }
 
 /**

@@ -7,12 +7,13 @@ import { mkdirSync, rmSync, statSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join, resolve } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import { cleanCopy, dumpOf, openDriver } from '@kontiki/sqlite/internal'
+import { cleanCopy, dumpOf, openDriver, replaceDatabase } from '@kontiki/sqlite/internal'
 import { isOutOfSpace, noSpaceText, sizeText } from 'kontiki/internal/base/space.js'
-import { renameDurably, syncPath } from 'kontiki/internal/disk'
+import { syncPath } from 'kontiki/internal/disk'
 import { systemReason } from '../cli/errors.ts'
 import { printLines, printSql, showProgress } from '../cli/output.ts'
 import { interruptible } from '../cli/signals.ts'
+import { isSqliteFile } from './backup-databases.ts'
 import { newPartialPath, requireReplaceable } from './output-file.ts'
 import { copiesMax, copyDatabase, type ExportRun, type ExportSource } from './sql-export-copy.ts'
 import type { ExportRequest } from './sql-export-request.ts'
@@ -33,8 +34,7 @@ export async function exportDatabase(
 }
 
 async function saveFile(path: string, source: ExportSource, signal: AbortSignal): Promise<void> {
-  await requireReplaceable(path)
-  requireUnused(path, source)
+  await requireReplaceable(path, { name: 'a SQLite database', matches: isSqliteFile })
   const place = { folder: newPartialPath(resolve(path)), name: path, remedy: '' }
   await inTemporaryFolder(place, signal, async (run) => {
     const copy = await copyDatabase(source, run)
@@ -43,22 +43,10 @@ async function saveFile(path: string, source: ExportSource, signal: AbortSignal)
     await cleanCopy(copy, compact, signal)
     await syncPath(compact)
     signal.throwIfAborted()
-    requireUnused(path, source)
-    await renameDurably(compact, path)
+    replaceDatabase(compact, path)
+    await syncPath(dirname(path))
   })
   printLines([`${path}: ${sizeText(sizeOf(path))}`])
-}
-
-/** Throws if replacing the file would destroy the source, or give a damaged database. */
-function requireUnused(path: string, { fromBackup }: ExportSource): void {
-  if (fromBackup !== undefined && isSameFile(path, fromBackup)) {
-    throw new Error(`${path} is the backup itself; name another file`)
-  }
-  // SQLite would apply these logs of the old file to the new one.
-  for (const log of [`${path}-wal`, `${path}-journal`]) {
-    if (sizeOf(log) === 0) continue
-    throw new Error(`${log} has changes: open and close ${path} with SQLite, or name another file`)
-  }
 }
 
 async function printDump(source: ExportSource, signal: AbortSignal): Promise<void> {
@@ -124,9 +112,4 @@ function explained(error: unknown, { name, remedy }: TemporaryPlace, run: Export
 
 function sizeOf(path: string): number {
   return statSync(path, { throwIfNoEntry: false })?.size ?? 0
-}
-
-function isSameFile(path: string, other: string): boolean {
-  const [one, two] = [path, other].map((name) => statSync(name, { throwIfNoEntry: false }))
-  return one !== undefined && one.ino === two?.ino && one.dev === two.dev
 }

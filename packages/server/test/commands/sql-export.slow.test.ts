@@ -19,6 +19,13 @@ beforeAll(async () => void (await provideDriver()), 900_000)
 
 const failure = (problem: RegExp) => ({ status: 1, stderr: expect.stringMatching(problem) })
 
+function writeOldExport(path: string): Buffer {
+  const file = openDriver(path)
+  file.exec('CREATE TABLE old (v)')
+  file.close()
+  return readFileSync(path)
+}
+
 async function startServer() {
   const store = await makeStore('a')
   const { url } = await startWithSql(store, 'a')
@@ -51,7 +58,7 @@ test('a file and a dump have the content of the database, and load into new clus
   const dump = await shell('.dump')
   const schema = await shell('.schema')
   expect(schema).toContain('(\n\tslug TEXT')
-  expect(schema).toContain("CREATE TABLE IF NOT EXISTS 'search_data'(")
+  expect(schema).not.toContain('search_data')
 
   await store.run(['backup', 'store.backup'])
   await store.kill('a')
@@ -68,7 +75,7 @@ test('a file and a dump have the content of the database, and load into new clus
   }
 })
 
-test("a program's databases are exported without the record of their migrations", async () => {
+test("a program's databases are exported with the record of their migrations", async () => {
   const store = await makeStore('a')
   const [one, two] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`) as [string, string]
   const placeAt = (address: string, name: string) => {
@@ -84,13 +91,13 @@ test("a program's databases are exported without the record of their migrations"
   await Promise.all([db.ready(), program.ready()])
   const dumpOf = async (...flags: string[]) => (await store.run(['sql', ...flags, '.dump'])).stdout
   const framed = (name: string) =>
-    `PRAGMA foreign_keys=OFF;\nBEGIN TRANSACTION;\nCREATE TABLE ${name} (v);\nCOMMIT;\n`
+    expect.stringMatching(`INSERT INTO "_kontiki_migrations" VALUES.1,.*\nCREATE TABLE ${name} `)
 
-  expect(await dumpOf('--servers', one)).toBe(framed('alone'))
-  expect(await dumpOf('--data-dir', 'two', '--machine', 'y')).toBe(framed('of_y'))
+  expect(await dumpOf('--servers', one)).toEqual(framed('alone'))
+  expect(await dumpOf('--data-dir', 'two', '--machine', 'y')).toEqual(framed('of_y'))
   await store.run(['backup', 'two.backup', '--servers', two])
   const offline = ['sql', '--from-backup', 'two.backup', '.dump']
-  expect(await dumpOf('--from-backup', 'two.backup', '--machine', 'x')).toBe(framed('of_x'))
+  expect(await dumpOf('--from-backup', 'two.backup', '--machine', 'x')).toEqual(framed('of_x'))
   expect(await store.run(offline)).toMatchObject(failure(/choose .* --machine: x, y/))
   expect(await store.run([...offline, '--machine', 'z'])).toMatchObject(failure(/named z/))
 })
@@ -102,7 +109,8 @@ test('a refused or failed export leaves an existing file as it was', async () =>
   const backup = readFileSync(pathOf('good'))
   writeFileSync(pathOf('short'), backup.subarray(0, -1))
   writeFileSync(pathOf('changed'), Buffer.from(backup).fill(1, 600, 610))
-  for (const name of ['old.db', 'open.db-wal']) writeFileSync(pathOf(name), 'old')
+  for (const name of ['notes.txt', 'open.db-wal']) writeFileSync(pathOf(name), 'old')
+  const old = writeOldExport(pathOf('old.db'))
   const cases: [string[], RegExp][] = [
     [["VACUUM INTO 'old.db'"], /run `.backup FILE` in `kontiki sql`/],
     [['.backup'], /path of one file/],
@@ -110,9 +118,10 @@ test('a refused or failed export leaves an existing file as it was', async () =>
     [['.dump t'], /no arguments/],
     [['.backup data-a'], /is a directory/],
     [['.backup missing/new.db'], /cannot write missing\/new.db: ENOENT/],
-    [['.backup open.db'], /open.db-wal has changes/],
+    [['.backup open.db'], /has left open.db-wal/],
+    [['.backup notes.txt'], /exists, and is not a SQLite database/],
     [['BEGIN;\n.backup old.db'], /COMMIT first/],
-    [['--from-backup', 'good', '.backup ./good'], /the backup itself/],
+    [['--from-backup', 'good', '.backup ./good'], /not a SQLite database/],
     [['--from-backup', 'short', '.backup old.db'], /short is damaged/],
     [['--from-backup', 'changed', '.backup old.db'], /checksum is wrong/],
     [['--from-backup', 'old.db', '.dump'], /not a file of kontiki backup/],
@@ -120,7 +129,10 @@ test('a refused or failed export leaves an existing file as it was', async () =>
   for (const [args, problem] of cases) {
     expect(await store.run(['sql', ...args])).toMatchObject(failure(problem))
   }
-  expect(readFileSync(pathOf('old.db'), 'utf8')).toBe('old')
+  expect(await store.run(['backup', 'old.db'])).toMatchObject(failure(/not a file of kontiki/))
+  expect(await store.run(['backup', 'short'])).toMatchObject({ status: 0 })
+  expect(readFileSync(pathOf('old.db'))).toEqual(old)
+  expect(readFileSync(pathOf('notes.txt'), 'utf8')).toBe('old')
   expect(readFileSync(pathOf('good')).equals(backup)).toBe(true)
   expect(partialFiles()).toEqual([])
 })
@@ -128,13 +140,13 @@ test('a refused or failed export leaves an existing file as it was', async () =>
 test('Ctrl-C ends an export that waits for its cluster, and removes its files', async () => {
   const { store, pathOf, partialFiles } = await startServer()
   await store.kill('a')
-  writeFileSync(pathOf('old.db'), 'old')
+  const old = writeOldExport(pathOf('old.db'))
   const args = ['sql', '--servers', store.list, '--machine', 'db', '.backup old.db']
   const shell = store.workplace.start(args)
   await waitFor('the export has begun', () => partialFiles().length > 0)
   shell.signal('SIGINT')
   expect(await shell.end()).toMatchObject({ status: 130, stderr: '' })
-  expect([partialFiles(), readFileSync(pathOf('old.db'), 'utf8')]).toEqual([[], 'old'])
+  expect([partialFiles(), readFileSync(pathOf('old.db'))]).toEqual([[], old])
 })
 
 test('a full disk is named with the space that the export needs', async (context) => {
@@ -143,7 +155,7 @@ test('a full disk is named with the space that the export needs', async (context
   onTestFinished(() => disk.remove())
   if (!disk.isMounted) context.skip('this user cannot mount a small file system')
   await execute(url, 'CREATE TABLE t AS SELECT zeroblob(4 * 1024 * 1024)')
-  writeFileSync(pathOf('small/old.db'), 'old')
+  const old = writeOldExport(pathOf('small/old.db'))
   const saved = await store.run(['sql', '.backup small/old.db'])
   expect(saved).toMatchObject(failure(/small\/old.db has no space for the export.* 8.\d MiB/))
   const dumped = await store.run(['sql', '.dump'], '', { TMPDIR: pathOf('small') })
@@ -153,7 +165,7 @@ test('a full disk is named with the space that the export needs', async (context
   const offline = ['sql', '--from-backup', 'store.backup', '.dump']
   expect(await store.run(offline, '', { TMPDIR: pathOf('small') })).toMatchObject(failure(/space/))
   expect(readdirSync(pathOf('small')).filter((name) => name !== 'lost+found')).toEqual(['old.db'])
-  expect(readFileSync(pathOf('small/old.db'), 'utf8')).toBe('old')
+  expect(readFileSync(pathOf('small/old.db'))).toEqual(old)
 })
 
 test('a dump fails if its file takes only a part of the last write', async () => {
@@ -187,15 +199,9 @@ test('an exported file is synced before it gets its name', async () => {
   expect(syncedBeforeRename).toContain(statSync(path).ino)
 })
 
-test('a string in double quotes in an imported schema is named, with a remedy', async () => {
-  const { store, pathOf, shell } = await startServer()
-  const plain = openDriver(pathOf('plain.db'))
-  plain.exec("CREATE TABLE t (v CHECK (v = 'new'))")
-  plain.close()
-  const quoted = readFileSync(pathOf('plain.db'), 'latin1').replace("'new'", '"new"')
-  writeFileSync(pathOf('plain.db'), quoted, 'latin1')
-  await shell('.import plain.db')
-  const saved = await store.run(['sql', '.backup new.db'])
-  expect(saved).toMatchObject(failure(/double quotes.*\.dump \| sqlite3 FILE/))
-  expect(await shell('.dump')).toContain('"new"')
+test("etcd's snapshot is refused, because it would lack the database", async () => {
+  const { url, etcd } = await startWithSql(await makeStore('a'), 'a')
+  await execute(url, 'CREATE TABLE t (v)')
+  const response = await fetch(`${etcd}/v3/maintenance/snapshot`, { method: 'POST', body: '{}' })
+  expect(await response.text()).toMatch(/would lack db; use 'kontiki backup'/)
 })

@@ -1,9 +1,9 @@
 /** Writes the plain SQLite file of `db.backup`, in any process that shares a member. */
 import { readdirSync, statSync } from 'node:fs'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import type { DiskMember, OperationSettings } from 'kontiki'
 import { isOutOfSpace, noSpaceText } from 'kontiki/internal/base/space.js'
-import { removePath, renameDurably } from 'kontiki/internal/disk'
+import { removePath, syncPath } from 'kontiki/internal/disk'
 import { machinesFolder } from 'kontiki/internal/library'
 import { latestIndex, type Route, startDeadline } from '../client/route.ts'
 import type { DriverName } from '../engine/driver.ts'
@@ -14,16 +14,20 @@ import { withSystemCode } from './job-queue.ts'
 
 const pollEveryMs = 50
 
-/** Calls `write` with a temporary name, and renames the file when it is complete. */
+/** Lets a helper write a temporary file, and rename it if `check` does not throw. */
 export async function writeBackup(
   source: string,
   path: string,
-  write: (partial: string) => Promise<void>,
+  helpers: Pick<HelperPool, 'run'>,
+  signal: AbortSignal | undefined,
+  check = (): void => {},
 ): Promise<void> {
   const partial = `${path}.${crypto.randomUUID()}.part`
   try {
-    await write(partial)
-    await renameDurably(partial, path)
+    await helpers.run(['backup', partial], signal)
+    check()
+    await helpers.run(['placeBackup', partial, path], signal)
+    await syncPath(dirname(path))
   } catch (error) {
     if (!isOutOfSpace(withSystemCode(error))) throw error
     const message = noSpaceText(path, 'the backup', sizeOf(source))
@@ -63,8 +67,7 @@ export async function backupInWorker(
   }
   const helpers = new HelperPool(() => helperProcesses({ driver })(source), route.runtime)
   try {
-    await writeBackup(source, path, async (partial) => {
-      await helpers.run(['backup', partial], settings.signal)
+    await writeBackup(source, path, helpers, settings.signal, () => {
       if (statSync(findFile()).ino === ino) return
       throw refusal('a backup', 'the member has replaced its database meanwhile; try again')
     })
