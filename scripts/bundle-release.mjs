@@ -1,14 +1,14 @@
-// Writes the current `kontiki` program and the library to two files in test/releases, where the
-// tests of later versions find them. It publishes nothing.
+// Writes the current `kontiki` program and the library to two files in test/releases, where they
+// replace those of the release before. It publishes nothing.
 //
 //   npm run release:bundle                for a new version
 //   npm run release:bundle -- --replace   again, as long as that version is not published
 import { execFileSync } from 'node:child_process'
-import { existsSync, readdirSync, writeFileSync } from 'node:fs'
+import { existsSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { gzipSync } from 'node:zlib'
 import { releaseVersion } from 'kontiki/internal/base/versions.js'
-import { bundle, releasePath } from './bundle.mjs'
+import { bundle, lastRelease, releasePath } from './bundle.mjs'
 import { helpIfAsked } from './help.mjs'
 
 helpIfAsked(import.meta.url)
@@ -29,10 +29,10 @@ function libraryArchive() {
   return execFileSync('tar', ['-cf', '-', 'package.json', ...files], { cwd, maxBuffer: 2 ** 26 })
 }
 
-const texts = {
-  [path]: await bundle(),
-  [path.replace(/mjs\.gz$/, 'library.tar.gz')]: libraryArchive(),
-}
+const libraryBeside = (program) => program.replace(/mjs\.gz$/, 'library.tar.gz')
+const texts = { [path]: await bundle(), [libraryBeside(path)]: libraryArchive() }
+const replaced = releasePath(lastRelease)
+for (const file of [replaced, libraryBeside(replaced)]) rmSync(file)
 for (const [file, text] of Object.entries(texts)) {
   const bytes = gzipSync(text, { level: 9 })
   writeFileSync(file, bytes)

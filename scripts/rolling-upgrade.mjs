@@ -1,20 +1,19 @@
-// Upgrades three servers with TLS from a release in test/releases to the current code, one after
+// Upgrades three servers with TLS from the last release to the current code, one after
 // the other, and back, under 2,000 writes a second. Each server takes a snapshot before it stops,
 // so that the other program reads both a snapshot and a log. The exit status is 1 if a write
 // failed, was lost or repeated, or took a second, or if the machine did not reach the rate.
 //
-//   npm run rolling-upgrade                   from the newest release
-//   npm run rolling-upgrade -- --from 0.2.0   from this one
-//   npm run rolling-upgrade -- --json         prints one JSON object
+//   npm run rolling-upgrade
+//   npm run rolling-upgrade -- --json   prints one JSON object
 import { writeFileSync } from 'node:fs'
-import { basename, join } from 'node:path'
+import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
 import { kontikiPath } from '@kontiki/server/internal/cli/errors.js'
 import { StoreProcesses, waitFor } from '@kontiki/testing/internal/process'
 import { connectStore, openAdmin, openClient } from 'kontiki'
 import { writeCertificates } from '../packages/server/dist/certificates/authority.js'
-import { bundledReleases, readRelease } from './bundle.mjs'
+import { lastRelease, readRelease } from './bundle.mjs'
 import { helpIfAsked } from './help.mjs'
 
 helpIfAsked(import.meta.url)
@@ -36,9 +35,7 @@ const { folder, addresses, running } = processes
 const servers = processes.list()
 
 function serve(id, program) {
-  // Release 0.2.0 rejects `off`, and opens no port for etcd by default.
-  const env = basename(program) === '0.2.0.mjs' ? { KONTIKI_ETCD_LISTEN: undefined } : {}
-  return processes.start(id, { program: [process.execPath, program], flags: ['--tls', id], env })
+  return processes.start(id, { program: [process.execPath, program], flags: ['--tls', id] })
 }
 
 /** Writes at a fixed rate. Returns a function that ends it, and returns the measurements. */
@@ -92,7 +89,7 @@ async function restart(id, program, admin, client) {
 
 async function upgradeAndDowngrade(release) {
   const old = join(folder, `${release}.mjs`)
-  writeFileSync(old, readRelease(release))
+  writeFileSync(old, readRelease())
   writeCertificates(folder, [...names.map((name) => ({ name, host })), { name: 'app' }], 1)
   await Promise.all(names.map((id) => serve(id, old)))
   const cluster = { servers, tls: join(folder, 'app') }
@@ -113,8 +110,8 @@ async function upgradeAndDowngrade(release) {
 }
 
 try {
-  const { values } = parseArgs({ options: { from: { type: 'string' }, json: { type: 'boolean' } } })
-  const result = await upgradeAndDowngrade(values.from ?? bundledReleases().at(-1))
+  const { values } = parseArgs({ options: { json: { type: 'boolean' } } })
+  const result = await upgradeAndDowngrade(lastRelease)
   const { release, written, failed, applied, perSecond, longestMs } = result
   const lines = [
     `three servers went from ${release} to the current code and back`,

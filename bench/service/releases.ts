@@ -1,4 +1,4 @@
-/** The folders of Kontiki's code that a benchmark can load: this clone and recorded releases. */
+/** The folders of Kontiki's code that a benchmark can load: this clone and the last release. */
 import { execFileSync } from 'node:child_process'
 import { mkdirSync, readdirSync, rmSync, symlinkSync } from 'node:fs'
 import { join, resolve } from 'node:path'

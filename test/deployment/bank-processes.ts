@@ -1,5 +1,5 @@
 /** Three processes that run a bank, whose program and runtime a test replaces. */
-import { readFileSync, writeFileSync } from 'node:fs'
+import { cpSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { expect, onTestFinished } from 'vitest'
@@ -15,6 +15,7 @@ import { readReplayRecords } from '../../packages/kontiki/src/storage/index.ts'
 import { linkedProject } from '../documents/pages.ts'
 import { Program } from '../harness/running.ts'
 import { freePorts, waitFor } from '../harness/waiting.ts'
+import { unpackCluster } from '../releases/recordings.ts'
 
 /** The state has a cycle if `CYCLE` is set. Node 20 and 24 round some of its powers differently. */
 const machinesSource = `
@@ -62,15 +63,30 @@ export interface Deploy {
   readonly fee?: number
   /** The path of Node. */
   readonly node?: string
-  /** The folder of an earlier release. */
+  /** The folder of the last release. */
   readonly release?: string
   readonly env?: NodeJS.ProcessEnv
 }
 
-export async function startBank(first: Deploy = {}) {
+/** A stopped bank of an earlier release, under Node 20, and the sum of its deposits. */
+interface Recorded {
+  readonly name: string
+  readonly total: number
+}
+
+/** Writes the program, and the data directories of a recorded bank. Returns their folder. */
+async function writeProject(recorded?: Recorded): Promise<string> {
   const cwd = linkedProject()
   writeFileSync(join(cwd, 'machines.mjs'), machinesSource)
   writeFileSync(join(cwd, 'main.mjs'), mainSource)
+  for (const { id, dataDir } of recorded ? await unpackCluster(recorded.name) : []) {
+    cpSync(dataDir, join(cwd, id), { recursive: true })
+  }
+  return cwd
+}
+
+export async function startBank(first: Deploy = {}, recorded?: Recorded) {
+  const cwd = await writeProject(recorded)
   const ports = await freePorts(3)
   const servers: Record<string, string> = Object.fromEntries(
     ports.map((port, at) => ['abc'[at], `127.0.0.1:${port}`]),
@@ -102,7 +118,7 @@ export async function startBank(first: Deploy = {}) {
   onTestFinished(() => observer.close())
   onTestFinished(async () => void (await Promise.all([client.close(), admin.close()])))
 
-  let total = 0
+  let total = recorded?.total ?? 0
   const deposit = async (): Promise<void> => {
     await client.machines.bank.commands.add(10)
     total += 10
@@ -135,5 +151,5 @@ export async function startBank(first: Deploy = {}) {
   }
   const takeSnapshot = (id: string) => admin.takeSnapshot(servers[id] as string)
   await agree()
-  return { client, restart, deposit, agree, statusOf, takeSnapshot, expectTotals }
+  return { running, client, restart, deposit, agree, statusOf, takeSnapshot, expectTotals }
 }

@@ -27,11 +27,6 @@ export function sampleOf<Case>(what: string, cases: readonly Case[], count = 1):
   return chosen
 }
 
-/** Returns one of the earlier releases, and the newest. */
-export function sampleOfReleases(what: string, releases: readonly string[]): string[] {
-  return [...sampleOf(what, releases.slice(0, -1)), ...releases.slice(-1)]
-}
-
 /** Returns a filter that accepts every fifth step, from a start that the seed selects. */
 export function sampleOfSteps(what: string): (step: number) => boolean {
   const starts = sampleOf(what, [0, 1, 2, 3, 4])

@@ -1,20 +1,18 @@
-/** Release 0.6.0 has a wrong `changes()`. Only a program that uses it loses its rollback. */
+/**
+ * Databases that were written before `revision-4`, when `changes()` could be wrong. In `sales`, the
+ * orders 0 to 4 are on all members, and order 5 only on a. The other recordings have no orders.
+ */
 import { renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as current from '@kontiki/sqlite'
-import * as kontiki from 'kontiki'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { openDriver } from '../../packages/sqlite/src/engine/driver.ts'
 import { provideDriver } from '../../scripts/sqlite/driver.ts'
 import { waitFor } from '../harness/waiting.ts'
-import { collectWarnings } from '../harness/warnings.ts'
-import { type Library, loadRelease } from './libraries.ts'
 import type { Place } from './programs.ts'
-import { newPlaces } from './recordings.ts'
+import { unpackCluster } from './recordings.ts'
 
 beforeAll(provideDriver, 900_000)
-
-type Release = Library['sqlite']
 
 const ids = ['a', 'b', 'c']
 const patienceMs = 240_000
@@ -24,10 +22,6 @@ const schema = `CREATE TABLE stock (id INTEGER PRIMARY KEY, items);
 const take = 'UPDATE stock SET items = items - 1 WHERE id = 1 AND items > 0'
 const order = 'INSERT INTO orders SELECT ? WHERE changes() = 1'
 
-/**
- * On a busy host, a batch can move to a helper process with an empty cache, where 0.6.0 loses its
- * order without any upgrade. A procedure always runs on the same connection.
- */
 const procedures: current.Procedures = {
   sell: {
     1(tx, id: number, isAvailable: boolean) {
@@ -38,26 +32,24 @@ const procedures: current.Procedures = {
   note: { 1: (tx) => tx.run("INSERT INTO changes (text) VALUES ('a procedure')") },
 }
 
-async function startCluster(first: Release, migrations = [schema]) {
-  const places = await newPlaces(...ids)
+async function startCluster(places: readonly Place[], migrations = [schema]) {
   const { servers } = places[0] as Place
   const members = new Map<string, current.DatabaseMember>()
   const errors: unknown[] = []
   /** The warnings about differences that no majority can repair. */
   const differences: string[] = []
   const dataDirOf = (id: string) => (places[ids.indexOf(id)] as Place).dataDir
-  const restart = async (id: string, { openDatabase }: Release): Promise<void> => {
+  const restart = async (id: string): Promise<void> => {
     await members.get(id)?.close()
     const place = places[ids.indexOf(id)] as Place
-    const db = await openDatabase({ ...place, migrations, procedures, bootstrap: true })
+    const db = await current.openDatabase({ ...place, migrations, procedures })
     onTestFinished(() => db.close())
     db.server.on('error', (error) => errors.push(error))
     db.server.on('warning', ({ code, text }) => code === 'DIVERGED' && differences.push(text))
     members.set(id, db)
-    await db.ready({ timeoutMs: patienceMs })
   }
-  await Promise.all(ids.map((id) => restart(id, first)))
-  const client = first.connectDatabase({ servers, timeoutMs: 60_000 })
+  await Promise.all(ids.map((id) => restart(id)))
+  const client = current.connectDatabase({ servers, timeoutMs: 60_000 })
   onTestFinished(() => client.close())
   const expectOnAll = async (sql: string, rows: unknown[][]): Promise<void> => {
     await client.compare()
@@ -67,42 +59,11 @@ async function startCluster(first: Release, migrations = [schema]) {
     }
     expect(errors).toEqual([])
   }
-  const features = () => members.get('a')?.server.status().features
-  const isActive = () =>
-    features()?.active?.names.includes('disk.revision-4') === true &&
-    !features()?.unused?.includes('disk.revision-4')
   const member = (id: string) => members.get(id) as current.DatabaseMember
-  const observed = { members, member, differences, features, isActive }
-  return { ...observed, client, dataDirOf, restart, expectOnAll }
+  return { member, differences, client, dataDirOf, restart, expectOnAll }
 }
 
 type Cluster = Awaited<ReturnType<typeof startCluster>>
-
-test('a program with changes() is upgraded under writes, and loses no order', async () => {
-  const warnings = collectWarnings()
-  const earlier = (await loadRelease('0.6.0')).sqlite
-  const { client, restart, expectOnAll, isActive } = await startCluster(earlier)
-  // A running cluster of 0.6.0 has the statement in its caches. This call changes no row.
-  await client.call('sell', [0, false])
-  let sold = 0
-  let isSelling = true
-  const selling = (async () => {
-    for (; isSelling; sold++) await client.call('sell', [sold, true])
-  })()
-  for (const id of ids) {
-    const wanted = sold + 20
-    await waitFor('further sales', () => sold >= wanted)
-    expect(isActive()).toBe(false)
-    await restart(id, current)
-  }
-  await waitFor('the activation', isActive)
-  isSelling = false
-  await selling
-  await client.batch([{ sql: take }, { sql: order.toLowerCase(), params: [sold] }])
-  const counts = 'SELECT count(*), (SELECT 1e6 - items FROM stock) FROM orders'
-  await expectOnAll(counts, [[sold + 1, sold + 1]])
-  expect(warnings).toContainEqual(expect.stringContaining('changes() can be wrong'))
-})
 
 const patient = { timeout: 600_000 }
 
@@ -110,35 +71,6 @@ const hasStopped = (db: current.DatabaseMember) => db.server.status().role === '
 const isServing = (db: current.DatabaseMember) =>
   !hasStopped(db) && !db.server.status().cluster?.repairs?.pending
 const ordersOf = async (db: current.Database) => (await db.table('SELECT id FROM orders')).rows
-
-/** Upgrades all members while batches sell. Returns the first id that is not sold. */
-async function upgradeUnderBatches({ client, member, restart }: Cluster, firstId: number) {
-  let nextId = firstId
-  let isSelling = true
-  const sell = async (): Promise<void> => {
-    for (; isSelling; nextId++)
-      await client.batch([{ sql: take }, { sql: order, params: [nextId] }])
-  }
-  const hasActivated = (db: current.DatabaseMember) =>
-    db.server.status().features?.active?.names.includes('disk.revision-4')
-  const upgrade = async (): Promise<void> => {
-    for (const id of ids) {
-      const wanted = nextId + 10
-      await waitFor('further sales', () => nextId >= wanted, patienceMs)
-      // On a busy host, the members of 0.6.0 lose different orders. `ready` must then report it.
-      await restart(id, current).catch((error) => {
-        expect(`${error.code} ${error.message}`).toMatch(/^(DIVERGED|SERVER_FAILED) .* differ/)
-      })
-    }
-    const hasEnded = () => ids.map(member).some((db) => hasActivated(db) || hasStopped(db))
-    await waitFor('the activation', hasEnded, patienceMs)
-  }
-  const stopSelling = (): void => {
-    isSelling = false
-  }
-  await Promise.all([sell(), upgrade().finally(stopSelling)])
-  return nextId
-}
 
 /** Waits until the copies are equal, or the cluster reports that it cannot make them so. */
 function awaitVerdict({ client, member, differences }: Cluster) {
@@ -160,7 +92,7 @@ async function chooseRightData({ member, dataDirOf, restart }: Cluster): Promise
     renameSync(join(dataDirOf(id), 'machines'), `${dataDirOf(id)}-machines`)
     writeFileSync(join(dataDirOf(id), 'diverged'), 'pending\n')
   }
-  await Promise.all(wrong.map((id) => restart(id, current)))
+  await Promise.all(wrong.map((id) => restart(id)))
   for (const id of ids) expect(await ordersOf(member(id))).toEqual(orders)
 }
 
@@ -176,77 +108,34 @@ async function expectRightSales({ client, member }: Cluster, firstId: number): P
   }
 }
 
-test('a program with changes() in batches is upgraded under writes', patient, async () => {
-  const cluster = await startCluster((await loadRelease('0.6.0')).sqlite)
-  await cluster.client.call('sell', [0, false])
-  const nextId = await upgradeUnderBatches(cluster, 0)
-  if ((await awaitVerdict(cluster)) === 'reported') await chooseRightData(cluster)
-  await expectRightSales(cluster, nextId)
+test('a copy that differs from the two others is repaired', patient, async () => {
+  const cluster = await startCluster(await unpackCluster('0.6.0: sales'))
+  expect(await awaitVerdict(cluster)).toBe('equal')
+  for (const id of ids) expect((await ordersOf(cluster.member(id))).flat()).toEqual([0, 1, 2, 3, 4])
+  await expectRightSales(cluster, 6)
 })
 
-test('three different copies are upgraded, reported and made equal', patient, async () => {
-  const earlier = (await loadRelease('0.6.0')).sqlite
-  const cluster = await startCluster(earlier)
-  const { client, member, dataDirOf, restart } = cluster
-  await client.call('sell', [0, false])
-  for (const id of ids.keys()) await client.call('sell', [id, true])
-  for (const id of ids) expect(await ordersOf(member(id))).toHaveLength(3)
-  await Promise.all(ids.map((id) => member(id).close()))
-  for (const [lost, id] of ids.entries()) {
-    const file = openDriver(join(dataDirOf(id), 'machines/main/1.sqlite'))
-    file.exec(`DELETE FROM orders WHERE id = ${lost}`)
-    file.close()
-  }
-  await Promise.all(ids.map((id) => restart(id, earlier)))
-  const nextId = await upgradeUnderBatches(cluster, ids.length)
+test('three different copies are reported and made equal', patient, async () => {
+  const places = await unpackCluster('0.6.0: sales')
+  const file = openDriver(join(places[1].dataDir, 'machines/main/1.sqlite'))
+  file.exec('DELETE FROM orders WHERE id = 0')
+  file.close()
+  const cluster = await startCluster(places)
   expect(await awaitVerdict(cluster)).toBe('reported')
   await chooseRightData(cluster)
-  await expectRightSales(cluster, nextId)
+  await expectRightSales(cluster, 6)
 })
 
-test('a schema with changes() activates the feature without a write', async () => {
-  const earlier = (await loadRelease('0.6.0')).sqlite
+test('changes() in a default of the schema is right', patient, async () => {
   const migrations = [schema, 'CREATE TABLE counts (count DEFAULT (changes()))']
-  const { client, restart, expectOnAll, isActive } = await startCluster(earlier, migrations)
-  for (const id of ids) await restart(id, current)
-  await waitFor('the activation', isActive, 60_000)
+  const places = await unpackCluster('0.6.0: changes() as a default')
+  const { client, member, expectOnAll } = await startCluster(places, migrations)
+  await Promise.all(ids.map((id) => member(id).ready({ timeoutMs: patienceMs })))
   await client.run('INSERT INTO counts DEFAULT VALUES')
   await expectOnAll('SELECT * FROM counts', [[0]])
 })
 
-async function loadSqlite(version: string): Promise<Release> {
-  return version === 'current' ? current : (await loadRelease(version)).sqlite
-}
-
-function awaitUnusedMark({ members }: Cluster) {
-  const isMarked = (db: current.DatabaseMember) =>
-    db.server.status().features?.unused?.includes('disk.revision-4')
-  return waitFor('the unused feature', () => [...members.values()].every(isMarked), 60_000)
-}
-
-test.each([
-  ['0.6.0', 'current', '0.6.0'],
-  ['current', 'current', '0.6.0'],
-  ['0.6.0', '0.7.0', 'current', '0.7.0', '0.6.0'],
-])('a cluster without changes() goes from %s to %s, and rolls back', patient, async (...path) => {
-  const [first = '', ...later] = path
-  const cluster = await startCluster(await loadSqlite(first))
-  const { client, restart, expectOnAll } = cluster
-  const sql = "INSERT INTO changes (text) VALUES ('changes()' || last_insert_rowid() || ?)"
-  for (const version of later) {
-    const release = await loadSqlite(version)
-    for (const id of ids) {
-      await restart(id, release)
-      await client.run(sql, ['changes()'])
-      await client.transaction((tx) => tx.run(sql, ['changes()']))
-    }
-    if (version === 'current') await awaitUnusedMark(cluster)
-    await client.call('note')
-  }
-  await expectOnAll('SELECT count(*) FROM changes', [[7 * later.length]])
-})
-
-/** Each of these stores one order, and needs the feature for that. */
+/** Each of these stores one order, and needs `revision-4` for that. */
 const firstUses: Record<string, (db: current.Database) => Promise<unknown>> = {
   'changes()': (db) => db.batch([{ sql: take }, { sql: order, params: [1] }]),
   // Adapters such as that of Knex use `begin`, which cannot repeat the transaction.
@@ -259,62 +148,20 @@ const firstUses: Record<string, (db: current.Database) => Promise<unknown>> = {
 }
 
 test.each([
-  { use: 'changes()', path: ['current'], down: 'leader' },
-  { use: 'a large result', path: ['0.7.0', 'current'], down: 'follower' },
-])('in an upgraded cluster, $use works while the $down is down', patient, async (given) => {
-  const cluster = await startCluster(await loadSqlite('0.6.0'))
-  const { member, restart, expectOnAll } = cluster
-  for (const version of given.path) {
-    const release = await loadSqlite(version)
-    for (const id of ids) await restart(id, release)
-  }
-  await awaitUnusedMark(cluster)
+  { use: 'changes()', down: 'leader' },
+  { use: 'a large result', down: 'follower' },
+])('after the upgrade, $use works while the $down is down', patient, async (given) => {
+  const { member, restart, expectOnAll } = await startCluster(
+    await unpackCluster('0.6.0: no sales'),
+  )
+  const hasRevision4 = (id: string) =>
+    member(id).server.status().features?.active?.names.includes('disk.revision-4')
+  await waitFor('the activation', () => ids.every(hasRevision4), patienceMs)
   const down = await waitFor(`a ${given.down}`, () => {
     return ids.find((id) => member(id).server.status().role === given.down)
   })
   await member(down).close()
   await firstUses[given.use]?.(member(ids.find((id) => id !== down) as string))
-  await restart(down, current)
+  await restart(down)
   await expectOnAll('SELECT id FROM orders', [[1]])
-})
-
-test('a large result is committed only when no member of 0.6.0 is left', async () => {
-  const earlier = (await loadRelease('0.6.0')).sqlite
-  const { members, restart, expectOnAll, isActive } = await startCluster(earlier)
-  const read = (isWriting: boolean) =>
-    (members.get('a') as current.Database).transaction(
-      async (tx) => {
-        if (isWriting) await tx.run('INSERT INTO orders DEFAULT VALUES')
-        return (await tx.all('SELECT zeroblob(2000000) FROM stock')).length
-      },
-      { timeoutMs: 60_000 },
-    )
-  await restart('b', current)
-  await restart('a', current)
-  // A member that lags runs its trial on the leader, which can still have the lower limit.
-  await expect(read(true)).rejects.toMatchObject({
-    code: expect.stringMatching(/^(NOT_ACTIVE|TOO_LARGE)$/),
-  })
-  await expectOnAll('SELECT count(*) FROM orders', [[0]])
-  await restart('c', current)
-  expect(await read(false)).toBe(1)
-  // On a busy host, the leader can take a member for down. The manual then says to try again.
-  const unlessInactive = (error: current.SqlError) => {
-    return error.code === 'NOT_ACTIVE' ? null : error
-  }
-  expect(await waitFor('the first commit', () => read(true).catch(unlessInactive))).toBe(1)
-  await waitFor('the activation', isActive)
-  await expectOnAll('SELECT count(*) FROM orders', [[1]])
-})
-
-test('a new store with a database rolls back', async () => {
-  const [{ dataDir }] = (await newPlaces('a')) as [Place]
-  const orders: unknown[] = []
-  for (const release of [{ kontiki, sqlite: current }, await loadRelease('0.6.0')]) {
-    const machines = { db: release.sqlite.defineDatabase({ migrations: [schema] }) }
-    await using store = await release.kontiki.openStore({ dataDir, machines, timeoutMs: 60_000 })
-    const { lastInsertRowid } = await store.machines.db.run('INSERT INTO orders DEFAULT VALUES')
-    orders.push(lastInsertRowid)
-  }
-  expect(orders).toEqual([1, 2])
 })

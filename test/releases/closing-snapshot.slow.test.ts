@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { defineMachine, openStore } from 'kontiki'
 import { expect, onTestFinished, test } from 'vitest'
-import { libraryVersions, loadRelease } from './libraries.ts'
+import { loadRelease } from './libraries.ts'
 
 /** No snapshot is due by these settings. */
 const snapshots = { logBytesMin: 10_000, logGrowth: 1000 }
@@ -18,7 +18,7 @@ function directory() {
 
 test('the last release starts from the snapshot of a closed store', async () => {
   const { dataDir, stored } = directory()
-  const { kontiki } = await loadRelease(libraryVersions.at(-1) as string)
+  const { kontiki } = await loadRelease()
   const before = await kontiki.openStore({ dataDir, snapshots })
   await before.put('old', value)
   await before.close()

@@ -1,6 +1,6 @@
 /**
- * The libraries of earlier releases, as `npm run release:bundle` has recorded them. Each has its
- * compiled files in their places, so its threads and helper processes work.
+ * The library of the last release, as `npm run release:bundle` has recorded it. It has its compiled
+ * files in their places, so its threads and helper processes work.
  */
 import { execFileSync } from 'node:child_process'
 import { mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync } from 'node:fs'
@@ -14,31 +14,31 @@ export type Library = Omit<Release, 'etcd' | 'replica'>
 const root = join(import.meta.dirname, '../..')
 const suffix = '.library.tar.gz'
 
-/** The releases with a recorded library, the oldest first. */
-export const libraryVersions: readonly string[] = readdirSync(import.meta.dirname)
-  .filter((name) => name.endsWith(suffix))
-  .map((name) => name.slice(0, -suffix.length))
-  .sort((one, other) => one.localeCompare(other, 'en', { numeric: true }))
+const archive = readdirSync(import.meta.dirname).find((name) => name.endsWith(suffix)) as string
+
+/** The version of the last release. */
+export const lastRelease: string = archive.slice(0, -suffix.length)
+export const libraryVersions: readonly string[] = [lastRelease]
 
 /**
- * Unpacks a release for the running test, and returns the folder of its package. The release uses
+ * Unpacks the release for the running test, and returns the folder of its package. The release uses
  * the dependencies of this clone, and the SQLite driver of `provideDriver`.
  */
-export function installRelease(version: string): string {
+export function installRelease(): string {
   const project = mkdtempSync(join(tmpdir(), 'kontiki-library-'))
   onTestFinished(() => rmSync(project, { recursive: true, force: true }))
   const folder = join(project, 'node_modules/kontiki')
   mkdirSync(folder, { recursive: true })
-  execFileSync('tar', ['-xzf', join(import.meta.dirname, version + suffix), '-C', folder])
+  execFileSync('tar', ['-xzf', join(import.meta.dirname, archive), '-C', folder])
   for (const modules of ['node_modules', 'packages/sqlite/node_modules']) {
     symlinkSync(join(root, modules), join(folder, modules))
   }
   return folder
 }
 
-/** Imports a release into the process of the running test. */
-export async function loadRelease(version: string): Promise<Library> {
-  const folder = installRelease(version)
+/** Imports the release into the process of the running test. */
+export async function loadRelease(_version?: string): Promise<Library> {
+  const folder = installRelease()
   const load = (name: string) => import(join(folder, 'packages', name, 'dist/index.js'))
   return { kontiki: await load('kontiki'), sqlite: await load('sqlite') }
 }

@@ -1,7 +1,6 @@
 /** The directories of `record-directories.ts` open with the current code, and are intact. */
-import { mkdirSync, readdirSync, readFileSync, truncateSync, writeFileSync } from 'node:fs'
-import { dirname, join } from 'node:path'
-import { gunzipSync } from 'node:zlib'
+import { readdirSync } from 'node:fs'
+import { join } from 'node:path'
 import * as sqlite from '@kontiki/sqlite'
 import * as kontiki from 'kontiki'
 import * as replica from 'kontiki/replica'
@@ -11,14 +10,13 @@ import { freePorts, waitFor } from '../harness/waiting.ts'
 import { root } from '../tidy/tree.ts'
 import { type DirectoryRecording, directoryPrograms, openTill } from './directory-programs.ts'
 import type { Place } from './programs.ts'
-import { newPlaces } from './recordings.ts'
+import { newPlaces, readRecordings, writeFiles } from './recordings.ts'
 
 const suffix = '.directories.json.gz'
 const recordings = readdirSync(import.meta.dirname)
   .filter((file) => file.endsWith(suffix))
   .flatMap((file) => {
-    const text = gunzipSync(readFileSync(join(import.meta.dirname, file))).toString()
-    return Object.entries<DirectoryRecording>(JSON.parse(text)).map(([name, recording]) => {
+    return Object.entries(readRecordings<DirectoryRecording>(file)).map(([name, recording]) => {
       return [`${file.slice(0, -suffix.length)}: ${name}`, recording] as const
     })
   })
@@ -29,12 +27,7 @@ beforeAll(provideDriver, 900_000)
 
 async function unpack(files: DirectoryRecording['files']): Promise<string> {
   const [{ dataDir }] = (await newPlaces('a')) as [Place]
-  for (const [file, [size, beginning]] of Object.entries(files)) {
-    const path = join(dataDir, file)
-    mkdirSync(dirname(path), { recursive: true, mode: 0o700 })
-    writeFileSync(path, beginning, { encoding: 'base64', mode: 0o600 })
-    truncateSync(path, size)
-  }
+  writeFiles(dataDir, files)
   return dataDir
 }
 

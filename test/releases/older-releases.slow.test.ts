@@ -11,7 +11,7 @@ import { lastRelease, releaseVersion, whyReleaseIsTooOld } from 'kontiki/interna
 import { expect, onTestFinished, test } from 'vitest'
 import { Program, Workplace } from '../harness/running.ts'
 import { waitFor } from '../harness/waiting.ts'
-import { installRelease, libraryVersions } from './libraries.ts'
+import { installRelease, lastRelease as recordedRelease } from './libraries.ts'
 
 const remedy = `runs Kontiki 0.9.0, which cannot work with ${releaseVersion}; upgrade all members to`
 
@@ -43,7 +43,7 @@ async function startOlderCluster(members: readonly string[], others: readonly st
 }
 
 test('the last release is the newest recorded one', () => {
-  expect(lastRelease).toBe(libraryVersions.at(-1))
+  expect(lastRelease).toBe(recordedRelease)
 })
 
 test.each([
@@ -115,7 +115,7 @@ test('an upgraded majority refuses an older member until it is upgraded too', as
 test('a worker does not attach to the member of an older process', async () => {
   const workplace = new Workplace()
   onTestFinished(() => workplace.remove())
-  const library = installRelease(lastRelease)
+  const library = installRelease()
   const versions = join(library, 'packages/kontiki/dist/base/bundle.js')
   writeFileSync(versions, lowerVersion(readFileSync(versions, 'utf8')))
   const code = `

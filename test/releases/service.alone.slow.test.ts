@@ -6,23 +6,29 @@ import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { provideDriver } from '../../scripts/sqlite/driver.ts'
 import { Program } from '../harness/running.ts'
 import { readText, root } from '../tidy/tree.ts'
-import { installRelease, libraryVersions } from './libraries.ts'
+import { installRelease, lastRelease } from './libraries.ts'
 
-const last = libraryVersions.at(-1) as string
 const current: string = JSON.parse(readText('package.json')).version
 
 beforeAll(provideDriver, 900_000)
 
-test(`a service goes from ${last} to the current code and back, and nothing fails`, async () => {
+test(`a service goes from ${lastRelease} to the current code and back, and nothing fails`, async () => {
   const load = ['--minutes', '0.6', '--rate', '40']
-  const deploys = ['--kinds', 'deploy', '--baseline', installRelease(last)]
+  const deploys = ['--kinds', 'deploy', '--baseline', installRelease()]
   const command = ['npm', 'run', '--silent', 'bench', '--', 'service', ...load, ...deploys]
   const bench = new Program(command, { cwd: root, hasGroup: true })
   onTestFinished(async () => void (await bench.kill()))
   const { status, stdout, stderr } = await bench.ended
 
   expect(status, stdout + stderr).toBe(0)
-  expect(stdout.match(/(?<=deploying )\S+/g)).toEqual([current, current, current, last, last, last])
+  expect(stdout.match(/(?<=deploying )\S+/g)).toEqual([
+    current,
+    current,
+    current,
+    lastRelease,
+    lastRelease,
+    lastRelease,
+  ])
   const [, report = expect.fail(stdout)] = stdout.split(/^\d{4,} requests, \d+ failures$/m)
   const failures = report.match(/^ *-?\d+ s: .*/gm) ?? []
   // The task is due every second, so any pause of a busy host makes it miss a run.

@@ -11,7 +11,7 @@ test.each([
   { member: 'new', program: 'client' },
   { member: 'new', program: 'worker' },
 ])('a $program of the other release uses a member that is $member', async (row) => {
-  const old = (await loadRelease('0.6.0')).kontiki as typeof kontiki
+  const old = (await loadRelease()).kontiki as typeof kontiki
   const [ofMember, ofProgram] = row.member === 'old' ? [old, kontiki] : [kontiki, old]
   const dataDir = directory()
   const settings = { id: 'a', servers: { a: '127.0.0.1:0' }, bootstrap: true, timeoutMs: 60_000 }

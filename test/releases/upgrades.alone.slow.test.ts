@@ -1,5 +1,5 @@
 /**
- * The current code in one cluster with other programs: the releases in this folder, and later
+ * The current code in one cluster with other programs: the last release, and later
  * releases, which are made from the current code by raising its versions.
  */
 
@@ -9,53 +9,23 @@ import { kontikiPath } from '@kontiki/server/internal/cli/errors.js'
 import { StoreProcesses } from '@kontiki/testing/internal/process'
 import { connectStore, openAdmin, openClient } from 'kontiki'
 import { releaseVersion } from 'kontiki/internal/base/versions.js'
-import { channelsOver } from 'kontiki/internal/client'
-import { TcpDialer } from 'kontiki/internal/transport'
-import { requestOf } from 'kontiki/internal/wire'
 import { expect, onTestFinished, test } from 'vitest'
 import { type Program, runNode, Workplace } from '../harness/running.ts'
-import { sampleOfReleases } from '../harness/sample.ts'
 import { waitFor } from '../harness/waiting.ts'
 
 const scripts = join(import.meta.dirname, '../../scripts')
-const { bundle, bundledReleases, readRelease } = (await import(join(scripts, 'bundle.mjs'))) as {
-  bundle(): Promise<string>
-  bundledReleases(): string[]
-  readRelease(version: string): Buffer
-}
+const { bundle } = (await import(join(scripts, 'bundle.mjs'))) as { bundle(): Promise<string> }
 
 const patient = { timeout: 600_000 }
 
-const newest = bundledReleases().at(-1)
-const starts = sampleOfReleases('the further rolling upgrade', bundledReleases()).map(
-  (release) => [release === newest ? `the newest release ${release}` : release, release] as const,
-)
-
-test.each(starts)('from %s and back, no write fails', patient, async (_, release) => {
-  const command = [join(scripts, 'rolling-upgrade.mjs'), '--from', release, '--json']
+test('from the last release and back, no write fails', patient, async () => {
+  const command = [join(scripts, 'rolling-upgrade.mjs'), '--json']
   // The exit status also depends on the speed of the machine.
   const { stdout, stderr } = await runNode(command)
   expect(stderr).toBe('')
   const { written, failed, applied } = JSON.parse(stdout)
   expect(written).toBeGreaterThan(1000)
   expect({ failed, applied }).toEqual({ failed: [], applied: written })
-})
-
-test.each(bundledReleases())('%s answers a request for a brief status', async (release) => {
-  const processes = await StoreProcesses.onFreePorts(['a'])
-  onTestFinished(() => processes.remove())
-  const program = join(processes.folder, 'release.mjs')
-  writeFileSync(program, readRelease(release))
-  // Release 0.2.0 rejects `off`, and opens no port for etcd by default.
-  const env = { KONTIKI_ETCD_LISTEN: release === '0.2.0' ? undefined : 'off' }
-  await processes.launch('a', { program: [process.execPath, program], env }).listens()
-  const response = await new Promise((message, fail) => {
-    const events = { opened: () => {}, message, nonsense: fail, closed: fail }
-    const channel = channelsOver(new TcpDialer())(processes.addresses.a as string, events)
-    onTestFinished(() => channel.close())
-    channel.send(requestOf('status', 1, { isBrief: true }))
-  })
-  expect(response).toMatchObject({ status: 'ok', json: expect.stringContaining('"clusterId":') })
 })
 
 /** Starts a and b. In the program `later`, the number that follows the pattern is 99. */

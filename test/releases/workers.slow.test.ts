@@ -3,7 +3,7 @@ import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { provideDriver } from '../../scripts/sqlite/driver.ts'
 import { Program, Workplace } from '../harness/running.ts'
 import { root } from '../tidy/tree.ts'
-import { installRelease, libraryVersions } from './libraries.ts'
+import { installRelease } from './libraries.ts'
 
 /** Counts its visits in a key and in a table until SIGTERM, and then prints all three counts. */
 const worker = `
@@ -50,7 +50,7 @@ test('a reload and its rollback keep a lock exclusive, and apply each write once
     total += own
     return stored
   }
-  const old = installRelease(libraryVersions.at(-1) as string)
+  const old = installRelease()
   // The newest worker takes over. One old worker stays, so that no new feature becomes active.
   const [first, staying, upgraded] = [await start(old), await start(old), await start(root)]
   await stop(first)

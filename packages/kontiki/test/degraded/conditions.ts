@@ -46,8 +46,7 @@ function frozen(id: string): Condition<SimulatedService> {
 }
 
 async function grow(service: Service, isPrevious = false): Promise<void> {
-  // A database that a later release has created has no inactive features.
-  await service.start('a', { initial: 'a', isPrevious, release: '0.4.0' })
+  await service.start('a', { initial: 'a', isPrevious })
   await service.ready()
   await service.stop('a')
   await service.start('a', { isPrevious: false })

@@ -8,7 +8,7 @@ import type { Admin, KontikiError } from 'kontiki'
 import { onTestFinished } from 'vitest'
 import { directory, kontiki } from '../../../../test/harness/built-stores.ts'
 import { freePorts } from '../../../../test/harness/waiting.ts'
-import { libraryVersions, loadRelease } from '../../../../test/releases/libraries.ts'
+import { loadRelease } from '../../../../test/releases/libraries.ts'
 import { type Caller, limits, type Member, machinesOf, Service, type Start } from './service.ts'
 
 const root = join(import.meta.dirname, '../../../..')
@@ -88,8 +88,7 @@ export class RealService extends Service {
 
   /** The only place that opens a real member. */
   protected async openMember(id: string, start: Start): Promise<Member> {
-    const previous = start.release ?? (libraryVersions.at(-1) as string)
-    const library = start.isPrevious ? await loadRelease(previous) : current
+    const library = start.isPrevious ? await loadRelease() : current
     const member = await library.kontiki.openStore({
       ...this.placeOf(id, start),
       ...limits,

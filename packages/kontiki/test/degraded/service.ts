@@ -29,8 +29,6 @@ export interface Start {
   readonly withoutMachines?: boolean
   /** Runs the previous release. A simulation only leaves the store's features inactive. */
   readonly isPrevious?: boolean
-  /** Which release `isPrevious` means. Default: the latest one. */
-  readonly release?: string
 }
 
 export abstract class Service {
