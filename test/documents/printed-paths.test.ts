@@ -1,12 +1,8 @@
-/**
- * Messages and help texts name pages and headings of the manual. Users of an earlier release read
- * today's manual, so these must stay, if only as a pointer.
- */
+/** Messages and help texts name pages and headings of the manual, which must exist. */
 import { expect, test } from 'vitest'
 import { linkViolations } from '../tidy/documents.ts'
 import { readText } from '../tidy/tree.ts'
 
-/** What the releases from 0.5.0 on print. Add to this list, and never remove from it. */
 const printedPaths = `
 course/alpo.md
 course/conformance.md
@@ -47,7 +43,7 @@ const quotedHeadings = [
   ['docs/guide/deploying.md', 'How many pods'],
 ]
 
-test('each page and heading that a release prints exists', () => {
+test('each page and heading that a message prints exists', () => {
   const links = printedPaths.trim().replace(/^.+$/gm, '[printed]($&)')
   expect(linkViolations({ path: 'printed.md', text: links }, readText)).toEqual([])
 })

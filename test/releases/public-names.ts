@@ -10,7 +10,7 @@ import { courseCommands, testingCommandsWithAlpo, tourCommands } from '../../cou
 import { isSwitch, knownFlags } from '../../packages/server/src/etcd-program/flag-table.ts'
 import { runNode } from '../harness/running.ts'
 import { packageFile } from '../tidy/folders.ts'
-import { root } from '../tidy/tree.ts'
+import { filesBelow, readText, root } from '../tidy/tree.ts'
 
 export type Names = Map<string, readonly string[]>
 
@@ -74,11 +74,7 @@ function isOurs(declaration: ts.Declaration): boolean {
   const isHidden =
     ts.getCombinedModifierFlags(declaration) & ts.ModifierFlags.NonPublicAccessibilityModifier
   const { fileName } = declaration.getSourceFile()
-  // The core keeps its later fields in fields with this tag, which programs must not use.
-  const isInternal =
-    fileName.includes('/src/raft/') &&
-    ts.getJSDocTags(declaration).some(({ tagName }) => tagName.text === 'internal')
-  return !isHidden && !isInternal && !fileName.includes('/node_modules/')
+  return !isHidden && !fileName.includes('/node_modules/')
 }
 
 export async function commandNames(): Promise<Names> {
@@ -106,4 +102,22 @@ export async function commandNames(): Promise<Names> {
   // Its help names only a part of them. `=` follows a flag that takes a value.
   const etcdFlags = [...knownFlags].map((name) => `--${name}${isSwitch(name) ? '' : '='}`)
   return names.set('$ kontiki-etcd', etcdFlags)
+}
+
+/** Returns the words of the pages and examples for users. Flags keep their dashes. */
+function documentedWords(): Set<string> {
+  const pages = ['docs', 'course', 'examples']
+    .flatMap(filesBelow)
+    .filter((path) => /\.md$|^examples\/.*\.m?[jt]s$/.test(path))
+    .filter((path) => !/^docs\/(decisions|internals)\//.test(path))
+  const text = ['README.md', ...pages].map(readText).join('\n')
+  return new Set([...(text.match(/\w+/g) ?? []), ...(text.match(/[\w-]+/g) ?? [])])
+}
+
+/** Returns the names and members that the manual shows. Each of their words must occur in it. */
+export function documented(all: Names): Names {
+  const known = documentedWords()
+  const isShown = (text: string) => (text.match(/[\w-]+/g) ?? []).every((word) => known.has(word))
+  const shown = [...all].filter(([name]) => isShown(name))
+  return new Map(shown.map(([name, members]) => [name, members.filter(isShown)]))
 }
