@@ -1,4 +1,4 @@
-/** Converts a cluster of the key-value state machine of release 0.1 to the store. */
+/** Converts a cluster of the key-value state machine to the store. Stored data needs it. */
 import { migrationCommand } from '../key-value/index.ts'
 import type { Replica } from '../replica/index.ts'
 import { clientRequest } from '../wire/index.ts'
@@ -11,7 +11,7 @@ export function proposeMigration(replica: Replica): void {
 
 /**
  * Returns a function to call after each applied entry. It takes a snapshot after the conversion:
- * release 0.1 would misread the store's commands, but it refuses the store's snapshot.
+ * the key-value machine would misread the store's commands, but it refuses the store's snapshot.
  */
 export function snapshotAfterMigration(parts: HostParts, takeSnapshot: () => void): () => void {
   let wasPending = false

@@ -1,7 +1,7 @@
 /**
- * The commands of the key-value state machine, which was the store of the first release. Logs of
- * that release are replayed with these rules. Their results are part of the servers' digests, so no
- * limit and no message may change.
+ * The commands of the key-value state machine. No program sends them, but stored logs are replayed
+ * with these rules. Their results are part of the servers' digests, so no limit and no message may
+ * change.
  */
 import { unreachable } from '../base/assert.ts'
 import {

@@ -39,7 +39,7 @@ export interface BackupHeader {
   readonly voters?: Readonly<Record<string, string>>
 }
 
-/** The most voters that the header lists. Earlier releases read only 8 KiB of the header. */
+/** The most voters that the header lists. This keeps the header below 8 KiB. */
 const listedVotersMax = 15
 
 export const backupFormat = 'kontiki backup 1'

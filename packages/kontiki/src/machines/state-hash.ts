@@ -1,7 +1,7 @@
 /**
  * Hashes the state of a `defineMachine`, to compare it between servers. The hash covers only
  * values, because object identity and property attributes can differ between correct servers: a
- * snapshot copies shared constants, and earlier releases dropped attributes and undefined values.
+ * snapshot copies shared constants, and those of format 1 lack attributes and undefined values.
  */
 import type { Features, StateDigest } from '../state-machine/index.ts'
 import {
@@ -78,7 +78,7 @@ export class StateHasher {
     }
     // With the initial state in the log, a replay does not depend on the program's version.
     const basis = isForReplay && !this.fillsInDefaults ? 0 : this.#featuresHash
-    // Releases up to 0.5.0 hash a cycle differently, so they must not compare such a digest.
+    // Stored digests with the plain basis hash a cycle differently, so they must not be compared.
     const hasCycle = walk.hasCycle || (this.fillsInDefaults && this.#hasCyclicDefaults)
     return { digest, basis: hasCycle ? mixHash(basis, 1) : basis, bytes: walk.bytes }
   }

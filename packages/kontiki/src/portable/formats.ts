@@ -41,7 +41,7 @@ export interface StoredState {
   readonly snapshot: Snapshot | null
   /** Whether the log should have records. Detects a lost log while this state has survived. */
   readonly hasLog: boolean
-  /** What a replay must reproduce. Release 0.4.0 ignores these bytes, and drops them. */
+  /** What a replay must reproduce. A stored header can end before these bytes. */
   readonly replayRecords?: Uint8Array
 }
 

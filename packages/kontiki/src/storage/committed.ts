@@ -40,7 +40,7 @@ const payloadBytes = 16
 /** The offset of the replay records' length and checksum, and of their bytes. */
 const [replayHeaderAt, replayRecordsAt] = [80, 100]
 
-/** Returns the encoded replay records. Releases up to 0.4.0 overwrite them with zeros. */
+/** Returns the encoded replay records. A stored file can have zeros in their place. */
 export function readReplayRecords(disk: ReadableDisk, checksum: Checksum): Uint8Array {
   const header = readRecord(disk, replayHeaderAt, checksum)
   if (header === null) return noBytes
@@ -71,7 +71,7 @@ export function readDurableFrames(disk: ReadableDisk, checksum: Checksum): Durab
 export function mayBeLiveCopy(disk: Disk, segment: string, checksum: Checksum): boolean {
   const [closed, unchanged] = readRecord(disk, writerAt, checksum) ?? [0, 0]
   if (closed === 1) return false
-  // Releases up to 0.3.0 write and read only the first fingerprint.
+  // A stored file can have only the first fingerprint.
   const recorded = [unchanged, readRecord(disk, filesAt, checksum)?.[0]]
   const found = fingerprintsOf(disk, segment, checksum)
   return !found.some((fingerprint, at) => fingerprint !== 0 && fingerprint === recorded[at])

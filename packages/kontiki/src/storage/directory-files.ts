@@ -241,8 +241,8 @@ export function incarnationOfLog(logId: string): number {
  * once have different random numbers.
  *
  * The name has no extension, because nodemon restarts a program when a `.json` file changes.
- * Earlier releases count in `starts.json`. That file gets a count far above the real one, with the
- * random number 0, so that those releases continue with a higher count after a downgrade.
+ * The file `starts.json` marks a directory as complete, and stored directories can have their count
+ * in it. It is written with a count far above the real one, and with the random number 0.
  */
 
 export interface StartRecord {
@@ -259,8 +259,8 @@ export const startRecordName = 'starts.json'
 const legacyStartCountMargin = 2 ** 20
 
 /**
- * Increases the start count durably, to at least `startMin`. A directory without a count, new or
- * from an earlier release, begins at 1. Throws {@link StorageError}.
+ * Increases the start count durably, to at least `startMin`. A directory without a count
+ * begins at 1. Throws {@link StorageError}.
  */
 export function countStart(
   disk: Disk,

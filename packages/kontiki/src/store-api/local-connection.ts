@@ -32,7 +32,7 @@ export interface UpkeepLimits {
   readonly historyMs: number
   readonly historyRevisions: number
   readonly quotaBytes: number
-  /** A quota that the store keeps if it already has it, such as an earlier release's default. */
+  /** A quota that the store keeps if it already has it, such as `legacyQuotaBytes`. */
   readonly keptQuotaBytes?: number
 }
 

@@ -30,7 +30,7 @@ function availableBytes(): number {
   return Math.min(containerBytes(), totalmem())
 }
 
-/** Returns the default quota of release 0.2.0. A store that has it keeps it, so its data fits. */
+/** Returns a higher default that stored data can have. Such a store keeps it, so its data fits. */
 export function legacyQuotaBytes(memoryBytes: number = reportedMemoryBytes()): number {
   return Math.min(firstQuotaBytes, Math.floor(memoryBytes / 4))
 }

@@ -8,7 +8,7 @@ import { ByteWriter } from '../base/byte-writer.ts'
 import type { Milliseconds } from '../raft/index.ts'
 import type { StoreCommand, StoreQuery } from './requests.ts'
 
-/** The first byte of a timestamp prefix. Earlier releases reject such a command as `malformed`. */
+/** The first byte of a timestamp prefix. */
 const timestampMark = 0x82
 
 /** The highest timestamp of a `Date`. With any time to live added, it is still a safe integer. */

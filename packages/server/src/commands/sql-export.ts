@@ -1,6 +1,6 @@
 /**
  * The shell's `.backup` and `.dump`. Both take the database out of a backup of the cluster. So they
- * need the same right, see one state, and work with servers of earlier releases.
+ * need the same right, and see one state.
  */
 import { once } from 'node:events'
 import { mkdirSync, rmSync, statSync } from 'node:fs'

@@ -71,7 +71,7 @@ export class LockSearch {
 
   /**
    * Returns the first keys of a lock, in queue order. Other keys with its prefix are left out,
-   * unless they block the first candidate: etcd clients and earlier releases wait for any key.
+   * unless they block the first candidate: etcd clients wait for any key.
    */
   async #readQueue({
     name,

@@ -134,7 +134,7 @@ function readRecord(entry: KeyValue | undefined): LastRunRecord | null {
   return Number.isNaN(slotAt) ? null : { slotAt, revision: entry.modRevision }
 }
 
-/** Returns the current and the last run. Runs by earlier releases store no result. */
+/** Returns the current and the last run. A stored run can lack its result. */
 function latestRuns(
   status: TaskStatus | null,
   record: LastRunRecord | null,

@@ -29,7 +29,7 @@ export function compareWithSource(dataDir: string): 'same' | 'changed' | 'replac
   if (own === identityOf(join(into, fingerprintFileName))) {
     return database === identityOf(databaseIn(dataDir)) ? 'same' : 'replaced'
   }
-  // The identities do not match: the directory was copied, or an earlier release imported it.
+  // The identities do not match: the directory was copied, or its import stored none.
   if (isNewerThanImport(dataDir)) return 'replaced'
   recordIdentities(into, dataDir)
   return 'same'

@@ -39,8 +39,8 @@ export function prepareKeyCheck(
 }
 
 /**
- * Finds the tables that the statements can change, and their children. Release 0.6.0 checks all
- * tables, so this must not miss one: any word that could be a name counts, also in a trigger.
+ * Finds the tables that the statements can change, and their children. Stored entries have passed a
+ * check of all tables, so miss none: any word that could be a name counts, also in a trigger.
  */
 function findAffectedTables(connection: Connection, statements: readonly string[]): TableFilter {
   const names = new Set([...new Set(statements)].flatMap(namesIn))

@@ -16,8 +16,8 @@ export const sqlTokensMax = 2_000_000
 export const stepsMax = 100_000
 
 /**
- * The size of the columns and rows in one response, as they are sent. Release 0.9.0 allowed 64 MiB
- * by an estimate, and numbers and blobs take up to twice that estimate as JSON.
+ * The size of the columns and rows in one response, as they are sent. It admits 64 MiB of values,
+ * because numbers and blobs take up to twice their size as JSON.
  */
 export const responseBytesMax: number = 128 * 1024 * 1024
 

@@ -1,7 +1,7 @@
 /**
  * The key of a channel, its values, and the ids of its messages. They are a stored format, which
- * docs/internals/formats.md describes. Values are JSON, because a program of an earlier release
- * does not hide the key, and decodes it when it reads all keys.
+ * docs/internals/formats.md describes. Values are JSON, so that a program that reads all keys,
+ * including the internal ones, can decode them.
  */
 import { OptionError } from '../../base/options.ts'
 import { quoted } from '../../library/index.ts'

@@ -1,6 +1,6 @@
 /**
  * The value of a lock's key: the process that holds the lock or waits for it, as JSON. The keys of
- * etcd's clients and of earlier releases are empty. In an election, the value is the candidate's
+ * etcd's clients, and some stored ones, are empty. In an election, the value is the candidate's
  * name instead, because all clients read it as that.
  */
 import { utf8Encode } from '../../base/bytes.ts'

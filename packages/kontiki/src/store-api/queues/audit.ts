@@ -1,7 +1,7 @@
 /**
  * Lets a server audit the actions of `kontiki queue`, which are ordinary transactions. The command
  * announces each action by deleting a key that names it, and that never exists. That needs the
- * permission to write the queue, works in a full store, and has no effect on earlier releases.
+ * permission to write the queue, and works in a full store.
  */
 import { unescape as decodeName } from 'node:querystring'
 import { decodeStoreCommand, encodeStoreRequest, type Operation } from '../../store/index.ts'

@@ -79,9 +79,9 @@ export interface Job<Input = unknown, Result = unknown> {
   readonly error?: string
   /** The beginning of the stack trace of `error`, if the job has failed in its handler. */
   readonly stack?: string
-  /** When the job was added or replaced. Absent if an earlier release has written the job. */
+  /** When the job was added or replaced. A stored job can lack this field. */
   readonly addedAt?: number
-  /** When the last attempt began. Absent before the first, and for those of earlier releases. */
+  /** When the last attempt began. Absent before the first. A stored job can lack this field. */
   readonly startedAt?: number
   /** When the job was done, or has failed, in milliseconds since 1970. */
   readonly finishedAt?: number

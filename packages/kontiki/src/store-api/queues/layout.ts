@@ -1,7 +1,7 @@
 /**
  * The keys of a queue and their values. They are a stored format, which
- * docs/internals/formats.md describes. All values are JSON or empty, because a program of an
- * earlier release does not hide them, and decodes them when it reads all keys.
+ * docs/internals/formats.md describes. All values are JSON or empty, so that a program that reads
+ * all keys, including the internal ones, can decode them.
  */
 import { latin1Encode } from '../../base/bytes.ts'
 import { queuesPrefix } from '../connection/internal-keys.ts'
@@ -127,13 +127,13 @@ export const invalidRecord = 'the stored record of the job is not valid'
 
 /**
  * Encodes a claim, the value of `running/ID`. The worker's name and counter make it unique. The `+`
- * shows that the worker supports `withMark`, which workers of 0.4.0 do not.
+ * precedes the mark of `withMark`.
  */
 export function encodeClaim(worker: string, count: number, startedAt: number): Uint8Array {
   return bytesOf(`"${worker}/${count}@${startedAt}+"`)
 }
 
-/** Returns when the attempt of a claim began; undefined for a claim of 0.9.0 or earlier. */
+/** Returns when the attempt of a claim began; undefined for a stored claim without `@`. */
 export function startOfClaim(claim: Uint8Array): number | undefined {
   const [, digits] = /^"\w+\/\d+@(\d{1,15})\+/.exec(textOf(claim)) ?? []
   return digits === undefined ? undefined : Number(digits)
@@ -144,7 +144,7 @@ export function withMark(claim: Uint8Array, mark: 'replaced' | 'ended'): Uint8Ar
   return bytesOf(`${textOf(claim).split('+')[0]}+${mark}"`)
 }
 
-/** Returns the mark of a claim, which may be empty; undefined for a claim of 0.4.0. */
+/** Returns the mark of a claim, which may be empty; undefined for a stored claim without `+`. */
 export function markOf(claim: Uint8Array): string | undefined {
   return textOf(claim).slice(0, -1).split('+')[1]
 }

@@ -107,7 +107,7 @@ function replacementOf(keys: QueueKeys, job: EncodedJob, open: KeyValue, claim?:
   }
   const takeOver = [remove(claim.key), wait]
   if (mark === 'ended') return [record, ...takeOver]
-  // A worker of 0.4.0 would delete the new record with its own job, so its attempt is cancelled.
+  // A stored claim without `+` cannot be marked, so its attempt is cancelled.
   if (mark === undefined) return [record, ...takeOver, abortHandler(keys, claim.value)]
   const isAlive = present(keys.of('workers', workerOfClaim(claim.value)))
   return [record, when([isAlive], [put(claim.key, withMark(claim.value, 'replaced'))], takeOver)]

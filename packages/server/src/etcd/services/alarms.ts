@@ -3,8 +3,7 @@
  * comparison raise the others. Until an alarm is disarmed, etcd's API refuses writes.
  *
  * The store replicates named lists of strings, which members use to publish their URLs. A raised
- * alarm is such a list under a name that no server can have. So it needs no new format, and members
- * of earlier releases keep it, although they do not enforce it.
+ * alarm is such a list under a name that no server can have. So it needs no new format.
  */
 import { Status } from '@kontiki/grpc'
 import { StoreError } from 'kontiki'
