@@ -15,6 +15,7 @@ import {
 import type { Connection } from '../ports/index.ts'
 import { leaderIdOf, type RaftState } from '../raft/index.ts'
 import { type ClientReplica, failure, isWatchCancellation, type Reply } from '../replica/index.ts'
+import { decodeSessionCommand } from '../state-machine/index.ts'
 import {
   type AccessControl,
   anonymous,
@@ -82,6 +83,7 @@ export class StoreGuard implements ServerGuard {
     this.access = access
     this.passwords = new Passwords(access, settings, () => clock.now())
     this.tokens = new Tokens(access, Date.now, settings.tokenTtlMs, settings.renewsTokens)
+    this.tokens.clusterId = () => server.status().cluster?.clusterId ?? ''
     this.onQueue = settings.onQueue
     this.onMembers = settings.onMembers ?? (() => {})
   }
@@ -306,11 +308,14 @@ class GuardedConnection implements ClientReplica {
     const sender = this.#principalPrefix
     const isNamed = this.#hasKnownUser
     if (isNamed && request.kind === 'clientRequest') {
+      const lastIndex = member.replica?.state.log.lastIndex ?? 0
       member.handleClient({ ...request, command: sender.before(request.command) }, (response) => {
-        // A session caches results, and its id is easy to guess, so check whose result this is.
-        const isResult = response.status === 'ok' && 'response' in response
-        const isForeign = isResult && !sender.begins(response.response)
-        reply(isForeign ? responseTo(request, otherUsersResultFailure) : response)
+        // A session stores results and errors, and its id is easy to guess, so check their owner.
+        const isOwn =
+          response.status === 'ok'
+            ? !('response' in response) || sender.begins(response.response)
+            : this.#isOwnError(response, sender, lastIndex)
+        reply(isOwn ? response : responseTo(request, otherUsersResultFailure))
       })
     } else if (request.kind === 'watchRequest') {
       const query = isNamed ? sender.before(request.query) : request.query
@@ -327,6 +332,21 @@ class GuardedConnection implements ClientReplica {
         reply({ ...response, json: statusFor(sender.principal, this.#guard.access, response.json) })
       })
     } else member.handleClient(request, reply)
+  }
+
+  /**
+   * Whether a failure is not the error of another sender's command. An error does not name its
+   * sender, but its entry does. `lastIndex` is the end of the log when the request arrived.
+   */
+  #isOwnError(response: Parameters<Reply>[0], sender: PrincipalPrefix, lastIndex: number): boolean {
+    const isOfCommand = response.status === 'badRequest' || response.status === 'commandFailed'
+    const index = isOfCommand && 'index' in response ? response.index : 0
+    if (index === 0) return true
+    const log = this.#server.member.replica?.state.log
+    if (log === undefined || index < log.tailIndex) return index > lastIndex
+    const entry = log.entryAt(index)
+    const request = entry.kind === 'session' ? decodeSessionCommand(entry.command) : null
+    return request?.kind !== 'request' || sender.begins(request.command)
   }
 
   /** If access control was enabled while a query waited, makes the client log in again. */

@@ -227,12 +227,16 @@ const defaultTokenTtlMs: number = 5 * 60 * 1000
 
 interface UsedToken {
   readonly user: Principal
+  /** The id of the cluster that has issued the token. Release 0.10.0 leaves it out. */
+  readonly cluster?: string
   usedAt: number
 }
 
 export class Tokens {
   /** A member accepts a token for this long after its issue, or after its last use there. */
   readonly ttlMs: number
+  /** Returns the cluster's id, by which clusters from the same data reject each other's tokens. */
+  clusterId: () => string = () => ''
   readonly #access: AccessState
   readonly #wallClock: () => number
   readonly #renewsOnUse: boolean
@@ -261,7 +265,8 @@ export class Tokens {
   }
 
   issue(user: Principal): string {
-    const content = Buffer.from(JSON.stringify({ user, usedAt: this.#wallClock() }))
+    const token: UsedToken = { user, usedAt: this.#wallClock(), cluster: this.clusterId() }
+    const content = Buffer.from(JSON.stringify(token))
     return this.#withSignature(`${this.#access.revision}.${content.toString('base64url')}`)
   }
 
@@ -302,7 +307,9 @@ export class Tokens {
     const [revision, content = ''] = token.split('.', 2)
     if (!safeEqual(token, this.#withSignature(`${revision}.${content}`)))
       throw new StoreError('invalidToken')
-    return JSON.parse(Buffer.from(content, 'base64url').toString()) as UsedToken
+    const used = JSON.parse(Buffer.from(content, 'base64url').toString()) as UsedToken
+    if (used.cluster && used.cluster !== this.clusterId()) throw new StoreError('invalidToken')
+    return used
   }
 
   #withSignature(text: string): string {

@@ -30,6 +30,14 @@ function counted() {
   return { world, check }
 }
 
+test('clusters with the same data accept only their own tokens', () => {
+  const access = state()
+  const tokensOf = (id: string) => Object.assign(new Tokens(access), { clusterId: () => id })
+  const token = tokensOf('staging').issue(user)
+  expect(tokensOf('staging').check(token)).toEqual(user)
+  expect(() => tokensOf('production').check(token)).toThrow('not valid')
+})
+
 test('ten wrong passwords block a user at one address for a minute', async () => {
   const { world, check } = counted()
   expect(await check('right')).toEqual(user)

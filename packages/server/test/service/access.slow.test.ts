@@ -1,7 +1,16 @@
 /** Access control on all ports of running servers. */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { bytesCodecs, connectStore, type Login, openAdmin, openClient } from 'kontiki'
+import {
+  bytesCodecs,
+  CommandRefused,
+  connectStore,
+  defineMachine,
+  type Login,
+  openAdmin,
+  openClient,
+} from 'kontiki'
+import { ClusterMember } from 'kontiki/internal/member'
 import {
   clusterMember,
   defaultRange,
@@ -15,7 +24,7 @@ import {
   type ResponseOf,
   requestOf,
 } from 'kontiki/internal/wire'
-import { describe, expect, onTestFinished, test } from 'vitest'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { Workplace } from '../../../../test/harness/running.ts'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
 import { channelsOf } from '../../../kontiki/src/settings/index.ts'
@@ -206,6 +215,42 @@ describe("Kontiki's own port", () => {
     const unauthenticated = await rawClient(servers)
     await unauthenticated('login', { user: '', password: 'guess' })
     expect(await unauthenticated('status', {})).toMatchObject(refused)
+  })
+
+  test("shows a command's stored error only to its sender", async () => {
+    const commands = {
+      refuse: () => {
+        throw new CommandRefused('the balance is 4711')
+      },
+      fail: () => {
+        throw new Error('the balance is 4711')
+      },
+    }
+    const machines = {
+      bank: defineMachine({ version: 1, state: () => ({}), commands, queries: {} }),
+    }
+    const { member, etcd, servers } = await open({ machines })
+    member.server.on('warning', () => {})
+    await member.ready({})
+    await etcd.enableUsers()
+    const store = closing(connectStore({ servers, machines, login: loginOf('root'), timeoutMs }))
+    const [root, app] = [
+      await rawClient(servers, loginOf('root')),
+      await rawClient(servers, loginOf('app')),
+    ]
+    const sent = vi.spyOn(ClusterMember.prototype, 'handleClient')
+    onTestFinished(() => sent.mockRestore())
+    for (const name of ['refuse', 'fail'] as const) {
+      await expect(store.machines.bank.commands[name]()).rejects.toThrow('4711')
+      const requests = sent.mock.calls.flatMap(([one]) => (one.kind === 'clientRequest' ? one : []))
+      const { clientId, sequenceNum, lowestUnanswered } = requests.at(-1) ?? expect.unreachable()
+      const command = encodeStoreRequest(defaultRange)
+      const repeat = { clientId, sequenceNum, lowestUnanswered, command, origin: '', ticket: 0 }
+      expect((await root('command', repeat)).message).toContain('4711')
+      const answer = await app('command', repeat)
+      expect(answer.message).not.toContain('4711')
+      expect(answer.status).toBe('sessionExpired')
+    }
   })
 
   test('prepares clients before access control is enabled', async () => {
