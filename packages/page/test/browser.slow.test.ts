@@ -1,4 +1,5 @@
 /** The page in a real browser: steps, links, situations, mistakes, keys, and a narrow screen. */
+
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import type { AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
@@ -6,6 +7,7 @@ import { join } from 'node:path'
 import { gzipSync } from 'node:zlib'
 import { build, preview } from 'vite'
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
+import { pageAddress } from '../../../test/harness/page-address.ts'
 import { Workplace } from '../../../test/harness/running.ts'
 import { freePorts } from '../../../test/harness/waiting.ts'
 import { steps } from '../src/lessons/first-lesson.ts'
@@ -433,7 +435,7 @@ test('the page of a store with users shows the cluster after a login as root', a
     ...['serve', '--id=a', `--servers=a=127.0.0.1:${own}`, '--data-dir=data', '--bootstrap'],
     ...[`--etcd-listen=127.0.0.1:${etcd}`, `--page=127.0.0.1:${shown}`],
   ])
-  const url = (await run.says(/showing the cluster/)).split(' ').at(-1) ?? ''
+  const url = await pageAddress(run, workplace.folder)
   await run.says(/ready to serve/)
   const change = (path: string, body = {}) =>
     fetch(`http://127.0.0.1:${etcd}/v3/auth/${path}`, {

@@ -15,7 +15,6 @@ export class ConsoleCluster {
   readonly store: Store<string>
   /** The address that opens the keys, and the one in the log. */
   url = ''
-  loggedUrl = ''
   isSlow = false
   #link: Server | null = null
 
@@ -35,7 +34,7 @@ export class ConsoleCluster {
       processes.start('b', { flags: common }),
       processes.start('c', { flags: [...common, `--listen=127.0.0.1:${port}`] }),
     ])
-    cluster.loggedUrl = (await first.says(/showing the cluster/)).split(' ').at(-1) ?? ''
+    await first.says(/showing the cluster/)
     cluster.url = readFileSync(`${processes.folder}/data-a/page-url`, 'utf8').trim()
     await cluster.lead('a')
     return cluster

@@ -1,8 +1,10 @@
 /** The console in a real browser, with three real servers. The last tests damage that cluster. */
+
 import { X509Certificate } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
+import { pageAddress } from '../../../../test/harness/page-address.ts'
 import { Workplace } from '../../../../test/harness/running.ts'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
 import { type Browser, type Page, startBrowser } from './browser.ts'
@@ -301,7 +303,7 @@ test('a user sees and changes only what its roles allow', async () => {
     ...['serve', '--id=a', `--servers=a=127.0.0.1:${own}`, '--data-dir=data', '--bootstrap'],
     ...[`--etcd-listen=127.0.0.1:${etcd}`, '--page'],
   ])
-  const url = (await run.says(/showing the cluster/)).split(' ').at(-1) ?? ''
+  const url = await pageAddress(run, workplace.folder)
   await run.says(/ready to serve/)
   const perm = { permType: 'READ', key: btoa('app/'), range_end: btoa('app0') }
   for (const [path, body] of [
@@ -346,7 +348,7 @@ test('a certificate that expires soon is marked, and named with its remedy', asy
   const run = workplace.start([
     ...['serve', '--id=a', servers, '--data-dir=data', '--bootstrap', '--tls=certs/a', '--page'],
   ])
-  const url = (await run.says(/showing the cluster/)).split(' ').at(-1) ?? ''
+  const url = await pageAddress(run, workplace.folder)
   const page = await open(url, 'Healthy', { ignoreHTTPSErrors: true })
   const { validTo } = new X509Certificate(readFileSync(join(workplace.folder, 'certs/a/tls.crt')))
   const end = new Date(validTo)
@@ -362,28 +364,13 @@ test('no request has the full token in its URL, where a proxy would log it', asy
   await waitFor('a request of the console', () => urls.some((url) => url.includes('/console/')))
   await page.click('text=Animation')
   const stream = await waitFor('the stream', () => urls.find((url) => url.includes('/events')))
-  expect(stream).toBe(cluster.loggedUrl.replace('#cluster', 'events?token'))
+  expect(stream).toMatch(/events\?token=\w{32}$/)
   expect(urls.join()).not.toContain(cluster.url.split('=')[1])
 })
 
 test('an address without the token shows nothing', async () => {
   const page = await open(cluster.url.replace(/#.*/, ''), 'No access')
   expect(await page.textContent('main')).not.toContain('Members')
-})
-
-test('the address in the log shows the members, and says where that of the keys is', async () => {
-  const page = await open(cluster.loggedUrl, '')
-  await page.waitForSelector('.role.leader')
-  expect(await page.textContent('main')).not.toContain('Backup')
-  await press(page, 'Keys')
-  await page.waitForSelector('.view >> text=page-url')
-  for (const name of ['queues', 'failedJobs', 'retry', 'cancel']) {
-    const address = cluster.loggedUrl.replace('#cluster', `console/${name}?token`)
-    const body = JSON.stringify({ queue: 'mails', job: '1' })
-    expect((await fetch(address, { method: 'POST', body })).status).toBe(403)
-  }
-  await page.goto(`${cluster.url}&view=keys`)
-  await page.waitForSelector('.prefix input')
 })
 
 test('a full quota is named, with its remedy', async () => {

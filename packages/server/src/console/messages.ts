@@ -63,8 +63,6 @@ export interface Health extends Measurement {
   /** The name of the logged-in user; null without access control. */
   readonly user: string | null
   readonly isRoot: boolean
-  /** Whether the page may only ask for the health, and transfer the leadership. */
-  readonly isLimited: boolean
 }
 
 /** A problem, in a few words for the console's summary. `isOutage`: writes are not accepted. */

@@ -67,9 +67,7 @@ export async function answerConsole(
   try {
     const given = await readJsonBody(request)
     if (name !== 'health') session.requireUsableCopy()
-    if (session.isLimited && name !== 'health' && name !== 'transfer') {
-      send(403, 'text/plain', 'this needs the address in the file page-url of the data directory')
-    } else if (name === 'backup') await sendBackup(session, response)
+    if (name === 'backup') await sendBackup(session, response)
     else if (Object.hasOwn(calls, name)) {
       send(200, 'application/json', JSON.stringify(await calls[name as CallName](session, given)))
     } else send(404, 'text/plain', 'there is no such request')

@@ -70,16 +70,13 @@ const runRequestTtlSeconds = 60
 export class ConsoleSession implements StoreReader {
   readonly member: RunningStore
   readonly user: Principal
-  /** True if the browser has only the token from the server's log, and access control is off. */
-  readonly isLimited: boolean
   readonly #parts: ConsoleParts
   readonly #address: string
 
   /** `address` is the browser's address, for the audit log. */
-  constructor(parts: ConsoleParts, user: Principal, address: string, hasFullToken: boolean) {
+  constructor(parts: ConsoleParts, user: Principal, address: string) {
     this.member = parts.member
     this.user = user
-    this.isLimited = !hasFullToken && !parts.member.guard.access.isEnabled
     this.#parts = parts
     this.#address = address
   }
@@ -120,7 +117,6 @@ export class ConsoleSession implements StoreReader {
       findings: reports.flatMap(({ findings }) => findings),
       user: access.isEnabled && this.user.kind === 'user' ? this.user.name : null,
       isRoot: access.refusalOf(this.user, 'root') === null,
-      isLimited: this.isLimited,
     }
   }
 

@@ -75,16 +75,8 @@ interface PageParts {
   readonly words: readonly string[]
   /** Executes a command line that the page has sent. Rejects with the reason if it fails. */
   readonly perform: (line: string, request: IncomingMessage) => Promise<void>
-  /**
-   * Answers a POST to `console/NAME`. If this handler is set, the page opens with the console.
-   * `hasFullToken` is false for the token of `limitedAddress`.
-   */
-  readonly console?: (
-    name: string,
-    request: IncomingMessage,
-    response: ServerResponse,
-    hasFullToken: boolean,
-  ) => unknown
+  /** Answers a POST to `console/NAME`. If this handler is set, the page opens with the console. */
+  readonly console?: (name: string, request: IncomingMessage, response: ServerResponse) => unknown
   /** How long reports are buffered for sorting, since they arrive out of order. */
   readonly reorderWindowMs: number
   /**
@@ -167,9 +159,7 @@ export class ClusterPage {
       endResponse(response, 401, 'Log in as a user with a role. The animation needs the role root.')
     } else if (request.method === 'POST' && path.startsWith('/console/') && this.#parts.console) {
       const name = path.slice('/console/'.length)
-      const token = tokenOf(request)
-      if (!this.#checkToken(token, response)) return
-      this.#parts.console(name, request, response, isSameToken(token, this.#token))
+      if (this.#checkToken(tokenOf(request), response)) this.#parts.console(name, request, response)
     } else if (request.method === 'POST' && path === '/act')
       void this.#handleAction(request, response)
     else if (request.method !== 'GET') endResponse(response, 405, 'This can only be read.')
@@ -195,9 +185,8 @@ export class ClusterPage {
 
   /** Returns whether the token is valid. If not, responds with status 401. */
   #checkToken(token: string, response: ServerResponse): boolean {
-    if (isSameToken(token, this.#token) || isSameToken(token, limitedToken(this.#token)))
-      return true
-    endResponse(response, 401, 'Open the whole address that was printed: it ends with a token.')
+    if (isSameToken(token, this.#token)) return true
+    endResponse(response, 401, 'Open the whole address of the page: it ends with a token.')
     return false
   }
 
@@ -224,7 +213,8 @@ export class ClusterPage {
 
   #openEventStream(request: IncomingMessage, response: ServerResponse): void {
     const token = tokenOf(request)
-    if (!this.#checkToken(token, response)) return
+    const isLimited = isSameToken(token, limitedToken(this.#token))
+    if (!isLimited && !this.#checkToken(token, response)) return
     if (this.#stream.viewers >= viewersMax) {
       endResponse(response, 503, `The page is open ${viewersMax} times. Close one of them.`)
       return
@@ -313,11 +303,7 @@ export class ClusterPage {
   }
 }
 
-/** Returns the page's address with the limited token, which is a hash of the full token. */
-export function limitedAddress(url: string): string {
-  return url.replace(/\w+$/, limitedToken)
-}
-
+/** Returns the token that opens only the stream of events. */
 function limitedToken(token: string): string {
   return createHash('sha256').update(token).digest('hex').slice(0, token.length)
 }

@@ -41,9 +41,9 @@ export async function openStorePage(
   }
   const monitor = new Monitor({ member, client, addresses })
   const users = new WeakMap<IncomingMessage, Principal>()
-  const sessionOf = (request: IncomingMessage, hasFullToken = false): ConsoleSession => {
+  const sessionOf = (request: IncomingMessage): ConsoleSession => {
     const [user, from] = [users.get(request) ?? anonymous, request.socket.remoteAddress ?? '']
-    return new ConsoleSession({ member, monitor, addresses, audit }, user, from, hasFullToken)
+    return new ConsoleSession({ member, monitor, addresses, audit }, user, from)
   }
   const page = new ClusterPage({
     servers: () => {
@@ -57,8 +57,8 @@ export async function openStorePage(
       if (word !== 'transfer') throw new Error(`there is no command ${word}`)
       await sessionOf(request).transfer(id)
     },
-    console: (name, request, response, hasFullToken) =>
-      answerConsole(sessionOf(request, hasFullToken), name, request, response),
+    console: (name, request, response) =>
+      answerConsole(sessionOf(request), name, request, response),
     reorderWindowMs,
     admit: async (request, path) => {
       const user = await userOf(member, request)

@@ -100,7 +100,7 @@ async function acceptsConnections(address: HostAndPort): Promise<boolean> {
 }
 
 /**
- * Opens the console; a failure is only logged. The URL with the full token is not logged, as logs
+ * Opens the console; a failure is only logged. Its token is not logged, because logs
  * are often shipped elsewhere. It goes to the data directory, which exposes the keys anyway.
  */
 export async function openPage(
@@ -111,14 +111,13 @@ export async function openPage(
 ): Promise<void> {
   try {
     const { openStorePage } = await import('../page/store.ts')
-    const { limitedAddress } = await import('../page/server.ts')
     const audit = auditConsole(log)
     const full = await openStorePage(address, member, readServers(servers), { audit })
-    const [url, file] = [limitedAddress(full), join(dataDir, 'page-url')]
+    const [url, file] = [new URL(full).origin, join(dataDir, 'page-url')]
     await rm(file, { force: true })
-      .then(() => writeFile(file, `${full}\n`, { flag: 'wx', mode: 0o600 }))
-      .catch((error) => log.write('warn', 'page', `cannot write ${file}: ${reasonFor(error)}`))
-    log.write('info', 'page', `showing the cluster at ${url}`, { url })
+    await writeFile(file, `${full}\n`, { flag: 'wx', mode: 0o600 })
+    const line = `showing the cluster at ${url}; open the address in ${file}, which has the token`
+    log.write('info', 'page', line, { url })
   } catch (error) {
     log.write('warn', 'page', `there is no page: ${reasonFor(error)}`)
   }

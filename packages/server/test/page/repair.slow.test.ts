@@ -88,12 +88,3 @@ test('the console of a member that has lost its users shows only the health', as
   expect((await fetch(url)).status).toBe(200)
   expect(JSON.stringify(await call('health', { after: 0 }))).toContain(fetchingText)
 }, 120_000)
-
-test('a console is not limited after access control was disabled', async () => {
-  const member = await openStoreMember({ id: 'a', servers: 'a=127.0.0.1:0', storage: 'memory' })
-  onTestFinished(() => member.close())
-  await enableAccessControl(member)
-  await member.propose({ kind: 'access', change: { action: 'disable' } })
-  const { post } = await openConsole(member)
-  expect((await post('leases', { skip: 0 })).status).toBe(200)
-})

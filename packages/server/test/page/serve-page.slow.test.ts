@@ -1,8 +1,10 @@
 /** `kontiki serve --page`: one server streams what all servers of the cluster do. */
-import { readFileSync, statSync } from 'node:fs'
+
+import { statSync } from 'node:fs'
 import { get } from 'node:http'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
+import { pageAddress } from '../../../../test/harness/page-address.ts'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
 import { Store } from '../store.ts'
 
@@ -23,9 +25,7 @@ test('shows elections, commands, and stopped and moved servers of the whole clus
     store.start('b'),
     store.start('c'),
   ])
-  const url = await waitFor('the page has an address', () => {
-    return /showing the cluster at (http:\S+)/.exec(first.stderr)?.[1]
-  })
+  const url = await pageAddress(first, store.workplace.folder)
   const { origin, hash } = new URL(url)
   const stream = { text: '' }
   const request = get(`${origin}/events?token=${hash.replace('#cluster=', '')}`, (response) => {
@@ -64,11 +64,10 @@ test('shows elections, commands, and stopped and moved servers of the whole clus
   request.destroy()
 })
 
-test('only the address in the data directory opens the keys, not the one in the log', async () => {
+test('the log has no token, and the token of the stream opens nothing else', async () => {
   const [run] = await Promise.all([store.start('a', '--page'), store.start('b'), store.start('c')])
-  const logged = (await run.says(/showing the cluster/)).split(' ').at(-1) ?? ''
+  const full = await pageAddress(run, store.workplace.folder)
   const file = join(store.workplace.folder, 'data-a/page-url')
-  const full = readFileSync(file, 'utf8').trim()
   expect(statSync(file).mode & 0o777).toBe(0o600)
   await store.runUntil(['kv', 'put', 'k', 'v'], ({ status }) => status === 0)
   const place = { key: btoa('k'), prefix: '', from: '', skip: 0, after: 0, to: 'b' }
@@ -83,11 +82,14 @@ test('only the address in the data directory opens the keys, not the one in the 
     const address = url.replace('#cluster', `console/${name}?token`)
     return (await fetch(address, { method: 'POST', body })).status
   }
-  for (const name of 'keys key leases locks tasks put delete release backup'.split(' ')) {
-    expect([name, await statusOf(logged, name)]).toEqual([name, 403])
+  const limited = await (await fetch(full.replace('#cluster', 'limited-token?token'))).text()
+  const ofStream = full.replace(/\w+$/, limited.trim())
+  for (const name of 'health transfer keys key leases locks tasks put delete backup'.split(' ')) {
+    expect([name, await statusOf(ofStream, name)]).toEqual([name, 401])
   }
   expect(await statusOf(full, 'keys')).toBe(200)
-  expect(await statusOf(logged, 'health')).toBe(200)
-  await waitFor('the transfer', async () => (await statusOf(logged, 'transfer')) === 200)
-  expect(run.stderr).not.toContain(full.split('=')[1])
+  const stream = await fetch(ofStream.replace('#cluster', 'events?token'))
+  expect(stream.status).toBe(200)
+  await stream.body?.cancel()
+  expect(run.stderr).not.toMatch(/[\da-f]{32}/)
 })

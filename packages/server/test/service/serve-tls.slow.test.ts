@@ -1,4 +1,5 @@
 /** `kontiki serve` with `--auto-tls` or a secret, and its page with TLS. */
+
 import { X509Certificate } from 'node:crypto'
 import { once } from 'node:events'
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
@@ -8,6 +9,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { TLSSocket } from 'node:tls'
 import { expect, onTestFinished, test } from 'vitest'
+import { pageAddress } from '../../../../test/harness/page-address.ts'
 import { waitFor } from '../../../../test/harness/waiting.ts'
 import { writeCertificates } from '../../src/certificates/authority.ts'
 import { Store } from '../store.ts'
@@ -57,9 +59,9 @@ test('the page has the certificate of its server, also after a renewal', async (
   const renew = () => writeCertificates(certs, [{ name: 'a', host: '127.0.0.1' }], 30)
   renew()
   const run = await store.start('a', '--tls', join(certs, 'a'), '--page', '0.0.0.0:0')
-  const [, origin = '', token = ''] = await waitFor('the address of the page', () => {
-    return /(https:\S+)\/#cluster=(\w+)/.exec(run.stderr)
-  })
+  const [origin = '', token = ''] = (await pageAddress(run, store.workplace.folder)).split(
+    '/#cluster=',
+  )
   const options = { ca: readFileSync(join(certs, 'a/ca.crt')), headers: { origin }, agent: false }
   const ask = async (given: string) => {
     const request = get(`${origin}/events?token=${given}`, options).on('error', () => {})

@@ -73,7 +73,7 @@ function Views({ health }: { readonly health: Health }): JSX.Element {
   const all = Object.entries(views).filter(([name]) => name !== 'Leases' || health.isRoot)
   const chosen = all.find(([name]) => idOf(name) === place.value.view)
   const [title, View] = chosen ?? ['Overview', Overview]
-  const { server, currentAt, isLimited } = health
+  const { server, currentAt } = health
   const isOld = unreachableSince.value !== null || (title !== 'Overview' && !isCurrent.value)
   return (
     <>
@@ -93,14 +93,7 @@ function Views({ health }: { readonly health: Health }): JSX.Element {
         </p>
       )}
       <div class={isOld ? 'view old' : 'view'}>
-        {isLimited && title !== 'Overview' ? (
-          <p class="box empty">
-            The address in the log does not open the data. Use the one in the file{' '}
-            <code>page-url</code> in the data directory of <b>{server}</b>.
-          </p>
-        ) : (
-          <View health={health} />
-        )}
+        <View health={health} />
       </div>
     </>
   )

@@ -83,7 +83,7 @@ function findingItem(finding: ShownFinding, at: number): JSX.Element {
         {server !== null && <b>{server} </b>}
         {text}
       </span>
-      {lock !== undefined && !health.value?.isLimited && (
+      {lock !== undefined && (
         <ActionButton action={() => releaseLockAction(lock)}>Release…</ActionButton>
       )}
       {view !== null && place.value.view !== view && <a href={linkTo({ view })}>Show the {view}</a>}

@@ -21,7 +21,7 @@ export function Overview({ health }: { readonly health: Health }): JSX.Element {
     <>
       <div class="heading">
         <h2>Members</h2>
-        {store !== null && health.isRoot && !health.isLimited && hasPort.value && (
+        {store !== null && health.isRoot && hasPort.value && (
           <ActionButton action={() => backupAction(store.bytes)}>Backup…</ActionButton>
         )}
       </div>

@@ -24,7 +24,7 @@ export function tokenHeaders(): Record<string, string> {
   return { 'kontiki-token': token() }
 }
 
-/** Fetches the token that may appear in URLs and logs; '' if the server does not send it. */
+/** Fetches the token that opens only the stream of events; '' if the server does not send it. */
 export async function fetchLimitedToken(): Promise<string> {
   try {
     const response = await fetch('limited-token', { headers: tokenHeaders() })
