@@ -15,7 +15,6 @@ export {
   isSameConfiguration,
   isVoter,
   makeConfiguration,
-  mayFollow,
   serversOf,
   votersOf,
 } from './configuration.ts'
@@ -46,19 +45,14 @@ export type {
   RoleChangeCause,
   Save,
   TransferAnswer,
-  TransferRefusal,
 } from './effects.ts'
 export { isRebuilding } from './election.ts'
 export type {
   Arriving,
-  ChangeId,
   ChangeMembership,
-  ChunkRead,
-  ChunkStored,
   Disconnected,
   DiskSpace,
   Input,
-  Paused,
   ProposalId,
   ProposalOrigin,
   Propose,
@@ -70,8 +64,6 @@ export type {
   Receive,
   Resume,
   Saved,
-  SaveId,
-  SnapshotTaken,
   Tick,
   Transfer,
   TransferId,

@@ -1,7 +1,6 @@
 /** The loss of a whole data directory, after which the server must join the cluster again. */
 import type { WorldServer } from '../hosts/server.ts'
 import { type Workload, WorldPart } from '../hosts/workload.ts'
-import { SelfRepair } from './damage-repair.ts'
 
 export class Damage extends WorldPart implements Workload {
   readonly #random = this.world.random.fork('damage')
@@ -9,10 +8,6 @@ export class Damage extends WorldPart implements Workload {
   /** Picks a server that may lose data now, or null. */
   get victim(): WorldServer | null {
     return this.world.deployment.pickDamageTarget(this.#random)
-  }
-
-  flipBits(server: WorldServer | null = this.victim): void {
-    this.world.workload(SelfRepair)?.strike('bitFlips', 'flipped', server)
   }
 
   /** Always null: the deployment, not this workload, waits for the emptied server to rejoin. */

@@ -138,13 +138,6 @@ export class SimConnections {
     this.sweep(line)
   }
 
-  /** Whether a host still sends on a connection that it opened, and that has broken. */
-  hasHalfOpen(host: string): boolean {
-    return [...this.#connections].some(
-      ({ isBroken, dialled }) => isBroken && !dialled.isOver && dialled.process.host === host,
-    )
-  }
-
   /** Ends all faults: delays, limits, blocks and new breaks. Broken connections stay broken. */
   calm(): void {
     this.isCalm = true

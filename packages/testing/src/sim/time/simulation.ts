@@ -5,7 +5,7 @@ import type { Milliseconds } from 'kontiki/internal/raft'
 import { EventQueue } from './event-queue.ts'
 
 export class Simulation {
-  protected readonly eventQueue: EventQueue = new EventQueue()
+  readonly #eventQueue = new EventQueue()
   /** Number of events so far. */
   events = 0
 
@@ -13,7 +13,7 @@ export class Simulation {
 
   at(time: Milliseconds, action: () => void): void {
     if (!(time >= this.now)) broken(`something happens in the past: at ${time}, after ${this.now}`)
-    this.eventQueue.push(time, action)
+    this.#eventQueue.push(time, action)
   }
 
   /** Schedules an action that belongs to no process, so that pauses do not delay it. */
@@ -26,7 +26,7 @@ export class Simulation {
 
   /** Runs the next event. Returns false if there is none. */
   step(): boolean {
-    const event = this.eventQueue.pop()
+    const event = this.#eventQueue.pop()
     if (event === undefined) return false
     this.now = event.time
     this.events += 1
@@ -37,7 +37,7 @@ export class Simulation {
   /** Runs all events up to `until`, or until `isOver` returns true. Returns `isOver()`. */
   runUntil(until: Milliseconds, isOver: () => boolean = () => false): boolean {
     while (!isOver()) {
-      if (this.eventQueue.nextTime > until) {
+      if (this.#eventQueue.nextTime > until) {
         this.now = until
         return isOver()
       }
