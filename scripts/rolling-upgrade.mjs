@@ -1,7 +1,8 @@
-// Upgrades three servers with TLS from the last release to the current code, one after
-// the other, and back, under 2,000 writes a second. Each server takes a snapshot before it stops,
-// so that the other program reads both a snapshot and a log. The exit status is 1 if a write
-// failed, was lost or repeated, or took a second, or if the machine did not reach the rate.
+// Upgrades three servers with TLS from the last release to the current code, one after the other,
+// under 2,000 writes a second. The first attempt is rolled back before its last server. Each server
+// takes a snapshot before it stops, so that the other program reads both a snapshot and a log. The
+// exit status is 1 if a write failed, was lost or repeated, or took a second, or if the machine did
+// not reach the rate.
 //
 //   npm run rolling-upgrade
 //   npm run rolling-upgrade -- --json   prints one JSON object
@@ -87,7 +88,7 @@ async function restart(id, program, admin, client) {
   await statusesWhen(client, `${id} has caught up`, (all) => all.every(hasAll))
 }
 
-async function upgradeAndDowngrade(release) {
+async function rollBackAndUpgrade(release) {
   const old = join(folder, `${release}.mjs`)
   writeFileSync(old, readRelease())
   writeCertificates(folder, [...names.map((name) => ({ name, host })), { name: 'app' }], 1)
@@ -99,8 +100,9 @@ async function upgradeAndDowngrade(release) {
   const { modRevision } = await store.get('first')
   const stopWriting = startWriting(store)
   for (const program of [kontikiPath, old]) {
-    for (const id of names) await restart(id, program, admin, client)
+    for (const id of names.slice(0, -1)) await restart(id, program, admin, client)
   }
+  for (const id of names) await restart(id, kontikiPath, admin, client)
   const seen = await stopWriting()
   const stateOf = ({ lastApplied, digest, machine }) =>
     [lastApplied, digest, machine.revision].join()
@@ -111,10 +113,10 @@ async function upgradeAndDowngrade(release) {
 
 try {
   const { values } = parseArgs({ options: { json: { type: 'boolean' } } })
-  const result = await upgradeAndDowngrade(lastRelease)
+  const result = await rollBackAndUpgrade(lastRelease)
   const { release, written, failed, applied, perSecond, longestMs } = result
   const lines = [
-    `three servers went from ${release} to the current code and back`,
+    `three servers went from ${release} to the current code, after a rollback`,
     `${written} writes (${perSecond} a second), ${failed.length} failed, ${applied} applied`,
     `the longest wait for an answer: ${longestMs} ms; it must be below ${pauseMaxMs} ms`,
     ...failed.slice(0, 5),

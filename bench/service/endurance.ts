@@ -16,8 +16,14 @@ export interface Plan {
   readonly durationMs: number
   readonly rate: number
   readonly events: readonly string[]
-  /** The folder of the release for each rolling deploy. */
-  readonly deploys: readonly string[]
+  readonly deploys: readonly Deploy[]
+}
+
+/** A rolling deploy of the code in the folder `library`. */
+export interface Deploy {
+  readonly library: string
+  /** Leaves the last instance as it is, so that the cluster can roll back. */
+  readonly isPartial: boolean
 }
 
 const mebi = 2 ** 20
@@ -67,8 +73,9 @@ export class Endurance {
   async #causeEvents(): Promise<void> {
     const { durationMs, events, deploys } = this.#plan
     const steps: (() => Promise<void>)[] = []
-    for (const library of events.includes('deploy') ? deploys : []) {
-      for (const instance of instances) steps.push(() => this.#replace(instance, library))
+    for (const { library, isPartial } of events.includes('deploy') ? deploys : []) {
+      const replaced = isPartial ? instances.slice(0, -1) : instances
+      for (const instance of replaced) steps.push(() => this.#replace(instance, library))
     }
     if (events.includes('kill')) steps.push(() => this.#killLeader())
     if (events.includes('backup')) steps.push(() => this.#backUp())

@@ -30,7 +30,11 @@ export async function run(settings: Settings): Promise<Row[]> {
   const { minutes, rate } = settings
   if (minutes === undefined || rate === undefined) return compareSystems(settings)
   const { baseline, delayed, kinds: events = eventNames } = settings
-  const deploys = baseline === undefined ? [thisClone] : [thisClone, baseline]
+  const rolledBack = baseline === undefined ? [] : [thisClone, baseline]
+  const deploys = [
+    ...rolledBack.map((library) => ({ library, isPartial: true })),
+    { library: thisClone, isPartial: false },
+  ]
   await withKontiki({ library: baseline ?? thisClone }, delayed, async (group) => {
     const endurance = new Endurance(group, { durationMs: 60_000 * minutes, rate, events, deploys })
     if (!(await endurance.run())) process.exitCode = 1

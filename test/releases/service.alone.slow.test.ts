@@ -12,7 +12,7 @@ const current: string = JSON.parse(readText('package.json')).version
 
 beforeAll(provideDriver, 900_000)
 
-test(`a service goes from ${lastRelease} to the current code and back, and nothing fails`, async () => {
+test(`a service rolls back to ${lastRelease}, is then upgraded, and nothing fails`, async () => {
   const load = ['--minutes', '0.6', '--rate', '40']
   const deploys = ['--kinds', 'deploy', '--baseline', installRelease()]
   const command = ['npm', 'run', '--silent', 'bench', '--', 'service', ...load, ...deploys]
@@ -21,14 +21,8 @@ test(`a service goes from ${lastRelease} to the current code and back, and nothi
   const { status, stdout, stderr } = await bench.ended
 
   expect(status, stdout + stderr).toBe(0)
-  expect(stdout.match(/(?<=deploying )\S+/g)).toEqual([
-    current,
-    current,
-    current,
-    lastRelease,
-    lastRelease,
-    lastRelease,
-  ])
+  const rolledBack = [current, current, lastRelease, lastRelease]
+  expect(stdout.match(/(?<=deploying )\S+/g)).toEqual([...rolledBack, current, current, current])
   const [, report = expect.fail(stdout)] = stdout.split(/^\d{4,} requests, \d+ failures$/m)
   const failures = report.match(/^ *-?\d+ s: .*/gm) ?? []
   // The task is due every second, so any pause of a busy host makes it miss a run.

@@ -18,7 +18,7 @@ const { bundle } = (await import(join(scripts, 'bundle.mjs'))) as { bundle(): Pr
 
 const patient = { timeout: 600_000 }
 
-test('from the last release and back, no write fails', patient, async () => {
+test('from the last release, with a rollback, no write fails', patient, async () => {
   const command = [join(scripts, 'rolling-upgrade.mjs'), '--json']
   // The exit status also depends on the speed of the machine.
   const { stdout, stderr } = await runNode(command)
