@@ -73,16 +73,25 @@ export function storeHeaderIn(snapshot: Iterable<Uint8Array>): SnapshotHeader {
  * Returns the snapshot of a store's server with a higher revision. All revisions before it are
  * compacted, so watches from an earlier cluster fail instead of missing changes.
  */
-export function* withRevision(
+export function withRevision(
   snapshot: Iterable<Uint8Array>,
   revision: number,
+): Generator<Uint8Array, void> {
+  return withStoreHeader(snapshot, (header) => {
+    // Drop the lease checkpoints, because the leases may have been renewed since.
+    const renewed = { ...header, checkpoints: undefined }
+    return { ...renewed, revision: checkedContinuation(revision), compactRevision: revision }
+  })
+}
+
+/** Returns the snapshot of a store's server with a changed header. */
+export function* withStoreHeader(
+  snapshot: Iterable<Uint8Array>,
+  change: (header: SnapshotHeader) => SnapshotHeader,
 ): Generator<Uint8Array, void> {
   const reader = new SectionReader(snapshot)
   yield* writeSection(reader.section())
   const { header, entries } = readStoreSnapshot(reader.section())
-  // Drop the lease checkpoints, because the leases may have been renewed since.
-  const renewed = { ...header, checkpoints: undefined }
-  const raised = { ...renewed, revision: checkedContinuation(revision), compactRevision: revision }
-  yield* writeSection(writeStoreSnapshot(raised, entries))
+  yield* writeSection(writeStoreSnapshot(change(header), entries))
   while (!reader.isAtEnd) yield* writeSection(reader.section())
 }

@@ -11,6 +11,7 @@ export {
   snapshotAfter,
   storeHeaderIn,
   withRevision,
+  withStoreHeader,
 } from './continuation.ts'
 export type { DataPlan, MemberData, Start } from './data.ts'
 export { openData, withStorage } from './data.ts'

@@ -1,4 +1,5 @@
 /** `kontiki backup` copies a running cluster, and `kontiki restore` creates a new one from it. */
+import { createHmac, hash } from 'node:crypto'
 import { statfsSync, writeFileSync } from 'node:fs'
 import { open, rm } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -18,6 +19,7 @@ import {
   revisionIn,
   storeHeaderIn,
   withRevision,
+  withStoreHeader,
 } from 'kontiki/internal/member'
 import { emptyConfiguration, encodeConfiguration } from 'kontiki/internal/raft'
 import type { ClusterRecord, SegmentedLog } from 'kontiki/internal/storage'
@@ -135,7 +137,7 @@ async function restore(name: string, given: RestoreFlags): Promise<void> {
   const { id = ownName(null), dataDir } = given
   const file = openBackupFile(name)
   try {
-    const found = isBolt(file) ? checkEtcdSnapshot(file) : checkBackup(file)
+    const found = isBolt(file) ? checkEtcdSnapshot(file) : withNewSigningKey(checkBackup(file))
     // Directories that are restored in the same millisecond need different incarnations.
     const nowMs = Date.now() + Math.random()
     const { incarnation, write } = restorationOf(
@@ -251,6 +253,23 @@ function checkBackup(file: ReadableFile): CheckedBackup {
     return { name: nameOf(id), address }
   })
   return { origin, voters, lastIndex, lastTerm, isStore, content, digest: checkedDigest(file) }
+}
+
+/**
+ * Replaces the key that signs logins, so that neither a token nor the files of the restored cluster
+ * give access to the original one. Each server that restores this backup derives the same key.
+ */
+function withNewSigningKey(backup: CheckedBackup): CheckedBackup {
+  const access = backup.isStore ? storeHeaderIn(backup.content()).access : undefined
+  if (!access?.secret) return backup
+  const secret = createHmac('sha256', access.secret).update(backup.digest).digest('base64url')
+  const renewed = { ...access, secret }
+  return {
+    ...backup,
+    content: () => withStoreHeader(backup.content(), (header) => ({ ...header, access: renewed })),
+    // Release 0.10.0 keeps the key, so its directories must count as those of another backup.
+    digest: hash('sha256', backup.digest, 'buffer'),
+  }
 }
 
 interface Restoration {

@@ -182,6 +182,6 @@ export function folderBytes(folder: string): number {
   return sizes.reduce((sum: number, size = 0) => sum + size, 0)
 }
 
-/** Ends the instructions for a new directory. A start without that setting admits everybody. */
+/** Ends the instructions for a new directory. */
 export const securityReminder =
   'If the old cluster had TLS or a secret, pass that setting too: the directory does not keep it.'

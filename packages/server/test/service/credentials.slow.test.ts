@@ -173,6 +173,25 @@ test('a restore says whether its backup has access control', async () => {
   expect(await restore('after', login)).toContain('Access control is on')
 })
 
+test('a restored copy has the same passwords, but another key for its logins', async () => {
+  const { member, port, servers } = await open({ clusterId: 'shop' })
+  await new JsonClient(port).enableUsers()
+  const login = { KONTIKI_USER: 'root', KONTIKI_PASSWORD: passwordOf('root') }
+  await workplace.run(['backup', 'backup', '--servers', servers], '', login)
+  const restore = async (name: string) => {
+    await workplace.run(['restore', 'backup', '--id=a', `--data-dir=${name}`])
+    const copy = await open({ storage: undefined, dataDir: path(name), clusterId: 'shop' })
+    return copy.member.guard
+  }
+  const [copy, second] = [await restore('copy'), await restore('second')]
+  const user = await copy.passwords.check('root', passwordOf('root'), host)
+  const token = copy.tokens.issue(user)
+  expect(() => member.guard.tokens.check(token)).toThrow('not valid')
+  expect(member.guard.tokens.isMemberProof(copy.tokens.memberProof)).toBe(false)
+  // The servers of one cluster restore the backup independently.
+  expect(second.tokens.check(token)).toEqual(user)
+})
+
 test('the authority is replaced while the server runs, and open connections continue', async () => {
   for (const folder of ['certs', 'new']) writeCertificates(path(folder), holders, 1)
   cpSync(path('certs/app'), path('stolen'), { recursive: true })
