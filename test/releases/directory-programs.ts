@@ -621,7 +621,8 @@ async function repairedCluster(release: Release, dataDir: string, snapshots: Sna
 
 async function discovery({ kontiki }: Release, dataDir: string, snapshots: Snapshots) {
   const listen = `127.0.0.1:${(await freePorts(1))[0]}`
-  const found = { listen, discover: [listen], size: 1, secret: '0123456789abcdef'.repeat(4) }
+  // Releases up to 0.10.0 were recorded with a weak secret. A directory does not depend on it.
+  const found = { listen, discover: [listen], size: 1, secret: '5b0e7d91c3a8f4265d17e9b08c4fa362' }
   const values = kontiki.bytesCodec
   const store = await kontiki.openStore({ ...settingsOf(dataDir, snapshots), ...found, values })
   await store.ready()
