@@ -192,6 +192,10 @@ spec:
             capabilities: { drop: [ALL] }
           volumeMounts:
             - { name: data, mountPath: /var/lib/kontiki }
+            - { name: sql-tls, mountPath: /etc/kontiki/sql, readOnly: true }
+      volumes:
+        # The certificate for a SQLite database. See docs/guide/libsql.md.
+        - { name: sql-tls, secret: { secretName: kontiki-sql-tls, optional: true } }
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -227,10 +227,13 @@ spec:
             - { name: tls-0, mountPath: /etc/kontiki/kontiki-0, readOnly: true }
             - { name: tls-1, mountPath: /etc/kontiki/kontiki-1, readOnly: true }
             - { name: tls-2, mountPath: /etc/kontiki/kontiki-2, readOnly: true }
+            - { name: sql-tls, mountPath: /etc/kontiki/sql, readOnly: true }
       volumes:
         - { name: tls-0, secret: { secretName: kontiki-0 } }
         - { name: tls-1, secret: { secretName: kontiki-1 } }
         - { name: tls-2, secret: { secretName: kontiki-2 } }
+        # The certificate for a SQLite database. See docs/guide/libsql.md.
+        - { name: sql-tls, secret: { secretName: kontiki-sql-tls, optional: true } }
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -45,7 +45,7 @@ export interface Volume {
   readonly name: string
   readonly persistentVolumeClaim?: { readonly claimName: string }
   readonly ephemeral?: object
-  readonly secret?: { readonly secretName: string }
+  readonly secret?: { readonly secretName: string; readonly optional?: boolean }
 }
 
 export interface Pod extends ApiObject {

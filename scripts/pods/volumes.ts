@@ -36,7 +36,7 @@ export async function prepareVolume(pod: Pod, name: string, folders: Folders): P
   const folder = join(folders.scratch, 'volumes', `${pod.metadata.uid}-${name}`)
   await shell(`install -d -m 777 ${folder}`)
   if (volume?.secret !== undefined) {
-    const files = await readSecret(pod, volume.secret.secretName)
+    const files = await readSecret(pod, volume.secret.secretName, volume.secret.optional)
     for (const [file, text] of files) writeFileSync(join(folder, file), text)
   }
   return folder

@@ -3,8 +3,20 @@
  * and their servers run as processes, with paths in a temporary folder and with free ports.
  */
 import { spawnSync } from 'node:child_process'
-import { cpSync, mkdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
+import { randomBytes } from 'node:crypto'
+import { once } from 'node:events'
+import {
+  cpSync,
+  existsSync,
+  mkdirSync,
+  readFileSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs'
+import { request } from 'node:https'
 import { join } from 'node:path'
+import { text as readAll } from 'node:stream/consumers'
 import { kontikiPath } from '@kontiki/server/internal/cli/errors.js'
 import { validate } from 'dockerfile-utils'
 import { afterEach, beforeEach, expect, type TestContext, test } from 'vitest'
@@ -171,6 +183,7 @@ async function startPod(pod: Machine, startSecret = ''): Promise<Program> {
     pod.env[name] = expand(value ?? fields.get(valueFrom.fieldRef.fieldPath))
   }
   for (const { name, secret } of spec.template.spec.volumes) {
+    if (secret.optional && !existsSync(join(workplace.folder, 'certs', secret.secretName))) continue
     pod.mount(`certs/${secret.secretName}`, container.volumeMounts.find(named(name)).mountPath)
   }
   const variables = startSecret.match(/KONTIKI_\S+/g) ?? []
@@ -221,22 +234,24 @@ test('the pods keep their data with new addresses, and after the loss of a volum
 
 test("the pods serve SQL with the guide's secret, at the port of their service", async () => {
   await provideDriver()
-  await makeCertificates(['kontiki-0', 'kontiki-1', 'kontiki-2'])
+  await makeCertificates(['kontiki-0', 'kontiki-1', 'kontiki-2', 'kontiki-sql-tls'])
   const page = readText('docs/guide/libsql.md')
   const name = found(page, /a secret named `(.*?)`/)
   expect(container.envFrom).toContainEqual({ secretRef: { name, optional: true } })
-  const listen = found(page, /`(KONTIKI_SQL_LISTEN=.*?)`/)
-  const secret = `KONTIKI_BOOTSTRAP=1 KONTIKI_AUTH_TOKEN=token ${listen}`
+  const variables = new Set(page.match(/(?<=`)KONTIKI_SQL_\w+=[^`]+/g))
+  const token = randomBytes(32).toString('hex')
+  const secret = `KONTIKI_BOOTSTRAP=1 KONTIKI_AUTH_TOKEN=${token} ${[...variables].join(' ')}`
   await Promise.all(machines.map((pod) => startPod(pod, secret)))
   await passes(machines, 'readinessProbe')
   await machines[0].run('kontiki sql "CREATE TABLE t AS SELECT 42"')
   const service = parse(readText('deploy/sql-service.yaml')).spec
   expect(service.selector).toEqual(spec.template.metadata.labels)
-  const url = machines[1].local(`http://127.0.0.1:${service.ports[0].port}/v3/pipeline`)
+  const url = machines[1].local(`https://127.0.0.1:${service.ports[0].port}/v3/pipeline`)
   const body = JSON.stringify({ requests: [{ type: 'execute', stmt: { sql: 'SELECT * FROM t' } }] })
-  const headers = { authorization: 'Bearer token' }
-  const response = await fetch(url, { method: 'POST', headers, body })
-  expect(await response.text()).toContain('"value":"42"')
+  const headers = { authorization: `Bearer ${token}` }
+  const ca = readFileSync(join(workplace.folder, 'certs/kontiki-sql-tls/ca.crt'))
+  const [response] = await once(request(url, { method: 'POST', headers, ca }).end(body), 'response')
+  expect(await readAll(response)).toContain('"value":"42"')
 }, 900_000)
 
 /** Starts the API server of Kubernetes, with Kontiki as its store, and configures kubectl. */

@@ -21,20 +21,13 @@ function looksRandom(text: string): boolean {
   return /^\S{32,}$/.test(text) && switches.length >= 5 && !(repeatsItself || isCamelCase || isPath)
 }
 
-/** The line break between 64 characters of base64 and a rest that is too short for a secret. */
-const base64Wrap = /(?<=[a-z\d+/]{64})\s*\n\s*(?=[a-z\d+/=]{4,28}\s*([,\n]|$))/gi
-
-/** Refuses a placeholder, a path or a comment, which would otherwise work as a public secret. */
-function secret(name: string): string | undefined {
-  const text = requiredInProduction(name)
-  // Commas and lines separate the secrets of a rotation, except where openssl has wrapped one.
-  const secrets =
-    text
-      ?.trim()
-      .replace(base64Wrap, '')
-      .split(/[,\n]\s*/) ?? []
-  if (secrets.every((one) => looksRandom(one.trim()))) return text
-  throw new Error(`${name} must be random; create it with: openssl rand -hex 32`)
+/** Refuses a placeholder, a path or a comment, with which any visitor could forge a cookie. */
+function sessionSecret(): string {
+  const text = requiredInProduction('SESSION_SECRET')
+  if (text === undefined) return 'this secret is only for development'
+  // openssl wraps base64 after 64 characters.
+  if (looksRandom(text.trim().replace(/(?<=^[a-z\d+/]{64})\r?\n/i, ''))) return text
+  throw new Error('SESSION_SECRET must be random; create it with: openssl rand -hex 32')
 }
 
 export const config = {
@@ -42,11 +35,12 @@ export const config = {
     dataDir: env.DATA ?? 'data',
     discover: env.DISCOVER,
     listen: env.LISTEN,
-    secret: env.DISCOVER || env.KONTIKI_SECRET ? secret('KONTIKI_SECRET') : undefined,
+    // Kontiki itself refuses a weak secret, and an open port without one.
+    secret: env.DISCOVER || env.KONTIKI_SECRET ? requiredInProduction('KONTIKI_SECRET') : undefined,
   },
   missingVoterMs: wholeNumber('MISSING_VOTER_MS', 60_000),
   address: { host: env.HOST ?? '127.0.0.1', port: wholeNumber('PORT', 3000) },
-  sessionSecret: secret('SESSION_SECRET') ?? 'this secret is only for development',
+  sessionSecret: sessionSecret(),
   paymentsUrl: requiredInProduction('PAYMENTS_URL'),
   requestsPerMinute: wholeNumber('REQUESTS_PER_MINUTE', 60),
   drainMs: wholeNumber('DRAIN_MS', env.NODE_ENV === 'production' ? 5000 : 0),

@@ -35,23 +35,24 @@ test.each([
   '$(cat /run/secrets/kontiki-cluster-secret)',
   `# the secret of the production cluster\n${'5e'.repeat(32)}`,
 ])('the secret %j is refused, and not printed', async (text) => {
-  for (const name of ['KONTIKI_SECRET', 'SESSION_SECRET']) {
-    const message = `^${name} must be (set|random; create it with: openssl rand -hex 32)$`
-    await expect(configWith({ [name]: text })).rejects.toThrow(new RegExp(message))
-  }
+  const message = /^SESSION_SECRET must be (set|random; create it with: openssl rand -hex 32)$/
+  await expect(configWith({ SESSION_SECRET: text })).rejects.toThrow(message)
 })
 
-test('random secrets are accepted, also two during a rotation', async () => {
+test('production needs the secret of the cluster', async () => {
+  await expect(configWith({ KONTIKI_SECRET: '' })).rejects.toThrow('KONTIKI_SECRET must be set')
+})
+
+test('random session secrets are accepted', async () => {
   const bytes = createHash('sha512').update('seed').digest()
   const texts = [
     `${hex}\r\n`,
-    `${hex}, ${bytes.toString('base64', 0, 32)}`,
     `${bytes.toString('base64', 0, 48)}\n${bytes.toString('base64', 48)}\n`,
     bytes.toString('base64url', 0, 24),
     '7c9e6679-7425-40de-944b-e07fc1f90ae7',
   ]
   for (const text of texts) {
-    expect((await configWith({ KONTIKI_SECRET: text })).cluster.secret).toBe(text)
+    expect((await configWith({ SESSION_SECRET: text })).sessionSecret).toBe(text)
   }
 })
 
