@@ -7,7 +7,7 @@ import {
 } from '../wire/index.ts'
 import type { OpenChannel } from './channel.ts'
 
-/** The cluster in a brief status. Earlier releases send fewer fields. */
+/** The cluster in a brief status. It has no fields if the status was refused. */
 type ReportedCluster = Partial<
   Record<'clusterId' | 'bootstrapId' | 'standing' | 'leaderId', string | null>
 >

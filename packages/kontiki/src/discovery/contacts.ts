@@ -213,7 +213,6 @@ export class Contacts {
     for (const contact of this.all) {
       const last = contact.answer?.info
       if (last?.isLeaving !== true || last.isHeld) continue
-      // After a restart, earlier releases look like the same process, as they send no `startId`.
       if (isClone(last, info) || isSameProcess(last, info)) contact.answer = null
     }
   }

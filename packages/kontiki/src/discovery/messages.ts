@@ -1,7 +1,8 @@
 /**
  * The probe that instances send to each other, as JSON inside AdminRequest and AdminResponse. Any
  * client could send a probe, so an instance only probes the sender back, and acts on the response.
- * Fields that earlier releases do not send get a default here.
+ * A missing field gets a default, so that an instance finds a cluster of any release, and does not
+ * bootstrap a second one beside it.
  */
 import { hostAndPort, isName, isServerName, serversMax } from '../base/server-address.ts'
 import type { LogIndex, ServerId } from '../raft/index.ts'
@@ -22,7 +23,7 @@ export interface ClusterNames {
 export interface InstanceInfo extends ClusterNames {
   readonly id: ServerId
   readonly incarnation: number
-  /** Distinguishes two processes with copies of one directory; 0 from an earlier release. */
+  /** Distinguishes two processes with copies of one directory. */
   readonly startId: number
   readonly address: string
   /** The cluster's id; '' until the instance has bootstrapped or joined a cluster. */
@@ -40,11 +41,11 @@ export interface InstanceInfo extends ClusterNames {
   readonly isLeaving: boolean
   /** The instance does not participate: it looks for clones, or has found one (clones.ts). */
   readonly isHeld: boolean
-  /** The instance's `size` setting; 0 if it runs an earlier release. */
+  /** The instance's `size` setting. */
   readonly size: number
 }
 
-/** The state of an instance's data directory. An earlier release reports 0 for all numbers. */
+/** The state of an instance's data directory. */
 export interface DirectoryState {
   /** How often the directory was opened. */
   readonly starts: number
@@ -59,10 +60,7 @@ export interface DirectoryState {
 export interface Readiness {
   /** The highest log index that survives the loss of any one member; 0 if there is none. */
   readonly safeIndex: LogIndex
-  /**
-   * For a voter: the highest log index that all working voters store. It is 0 if they are no
-   * majority, and from a leader of an earlier release.
-   */
+  /** For a voter: the highest log index that all working voters store; 0 without a majority. */
   readonly workingIndex: LogIndex
   /** Whether the closing instance may shut down now. */
   readonly mayLeave: boolean

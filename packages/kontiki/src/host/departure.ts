@@ -8,7 +8,7 @@ import type { HostParts } from './parts.ts'
 /** A member that does not answer delays the closing by at most this time. */
 const answerTimeoutMs = 1000
 
-/** Returns the announcement of a departure, as JSON. Earlier releases refuse it. */
+/** Returns the announcement of a departure, as JSON. */
 const departureJsonOf = (id: string): string => JSON.stringify({ kind: 'departure', id })
 
 /** Sends the announcement to all connected members, and calls `done` once. */

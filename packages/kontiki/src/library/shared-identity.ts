@@ -34,9 +34,9 @@ const normalizers: Readonly<Record<string, (value: never) => unknown>> = {
     typeof files === 'string' ? files : Object.entries(files).sort(),
 }
 
-/** Compares two settings after normalizing. They are sent raw, as earlier releases expect. */
+/** Compares two settings after normalizing. They are sent as the program has passed them. */
 function isSameSetting(name: string, own: string, other: string | undefined): boolean {
-  // `other` is undefined if its process runs an earlier release, which lacks this setting.
+  // `other` is undefined if its process runs the last release, and this setting is new.
   if (other === undefined || own === other) return true
   const convert = normalizers[name]
   if (convert === undefined || own === '' || other === '') return false

@@ -19,8 +19,8 @@ interface ProbeParts {
   readonly requestId: number
   /**
    * How long to receive a leader's messages before asking it for a read index. A leader without a
-   * majority steps down within this time. That matters for leaders of earlier releases, which count
-   * the requester toward the quorum.
+   * majority steps down within this time. A leader that is too old counts the requester toward the
+   * quorum, and safety must not depend on how soon that leader is refused.
    */
   readonly patienceMs: Milliseconds
   readonly send: (message: Message) => void

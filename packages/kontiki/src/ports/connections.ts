@@ -26,8 +26,7 @@ export interface Connection {
 /*
  * Signs of progress (receipts). On a slow link a ping waits behind the data, so its pong would come
  * too late to show that the connection works. So the sender puts pings between its frames, and the
- * receiver sends unsolicited pongs while a frame is slowly arriving. Earlier releases accept these
- * extra pings and pongs.
+ * receiver sends unsolicited pongs while a frame is slowly arriving.
  */
 
 /** The sender inserts a ping each time it has sent this many bytes. */

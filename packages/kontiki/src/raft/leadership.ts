@@ -67,7 +67,7 @@ const stepDownRules: Readonly<Record<CheckTrigger, readonly StepDownRule[]>> = {
     { applies: hasSlowStateMachine, leave: handOverTo(hasAppliedBacklog) },
     {
       applies: hasBrokenStateMachine,
-      // Choose a peer of an earlier release: it reports no health, and will not hand back.
+      // Choose a peer without `tolerateSlowDisks`: it reports no health, and will not hand back.
       leave: handOverTo((raft, peer) => isKnownToHaveRoom(raft, peer) && !peer.condition),
     },
     { applies: pausesTooOften, leave: handOverTo(isFit) },

@@ -94,7 +94,7 @@ export interface AppendEntriesResponse {
   readonly hintTerm: Term
   /** The follower's disk is full. It stores few entries, or none, until it reports otherwise. */
   readonly diskIsFull: boolean
-  /** Follower health, in heartbeat answers with `tolerateSlowDisks`. Earlier releases omit it. */
+  /** Follower health, in heartbeat answers with `tolerateSlowDisks`. */
   readonly condition?: FollowerCondition
   /** The last entry on the follower's disk: see offers.ts. Sent only with `condition`. */
   readonly durableIndex?: LogIndex

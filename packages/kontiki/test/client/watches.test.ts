@@ -126,7 +126,7 @@ test('closing ends the watches that have not been sent', () => {
   expect(outcomes).toEqual(Array(1100).fill('CLOSED'))
 })
 
-test('a final refusal ends a watch, and that of an earlier release delays it', () => {
+test('a final refusal ends a watch, and any other delays it', () => {
   const { world, watch, behaviour, outcomes } = setUp()
   behaviour.answer = { status: 'overloaded' }
   watch({ isFirst: true })
@@ -153,7 +153,7 @@ test('a watch that moves to another server is not new there', () => {
   ])
 })
 
-test("an earlier release's answer to a cancellation does not end a watch that has moved", () => {
+test('a late answer to a cancelled request does not end a watch that has moved', () => {
   const { world, cluster, client, watch, outcomes, received } = setUp()
   const [leader] = cluster.servers as [FakeServer]
   const usual = leader.handle

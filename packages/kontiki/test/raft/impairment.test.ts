@@ -147,7 +147,7 @@ describe('a stalled state machine', () => {
     expect(cluster.leader).toBe(followers[1 - place])
   })
 
-  it('hands over to an earlier release, which reports nothing, only after a long time', () => {
+  it('hands over to a peer that reports no health only after a long time', () => {
     const cluster = ledCluster()
     const { leader, followers } = cluster
     for (const { state } of followers)

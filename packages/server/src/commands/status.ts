@@ -314,8 +314,7 @@ function problemLines(view: ClusterView): string[] {
 /** Reports the release of each server, if they differ. */
 function releaseLines({ servers }: ClusterView): string[] {
   const each = servers.flatMap(({ id, status }) => {
-    // Releases before 0.2.0 do not report their version.
-    return status === null ? [] : [{ id, release: status.versions?.release ?? '0.1.0' }]
+    return status === null ? [] : [{ id, release: status.versions.release }]
   })
   if (new Set(each.map(({ release }) => release)).size < 2) return []
   const list = each.map(({ id, release }) => `${id} has ${release}`).join(', ')

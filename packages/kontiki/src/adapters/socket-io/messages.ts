@@ -24,13 +24,13 @@ export interface MessageData {
   readonly code?: string | undefined
   /** The rooms and flags of a broadcast or a request. */
   readonly opts?: PlainOptions
-  /** The key for which the sockets of a response must be encrypted. 0.6.0 sends none. */
+  /** The key for which the sockets of a response must be encrypted. */
   readonly publicKey?: string
   /** The envelope of the real response, encrypted. */
   readonly sealed?: Sealed
-  /** Marks the heartbeats of a server that reads the result of `unescapeIfLarge`. 0.6.0 cannot. */
+  /** Always set in heartbeats, because release 0.10.0 otherwise escapes its large envelopes. */
   readonly readsUnescaped?: boolean
-  /** The sender of a heartbeat. Releases up to 0.8.0 send none. */
+  /** The sender of a heartbeat. */
   readonly process?: ProcessId | undefined
   readonly [field: string]: unknown
 }
