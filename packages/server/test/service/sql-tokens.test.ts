@@ -18,20 +18,20 @@ test.each([
   [`“${token}”`, undefined, [token]],
   [other, `${token}\n`, [other, token]],
 ])('the variables %j and %j give the tokens %j', (first, second, accepted) => {
-  expect(tokensOf(first, second)).toEqual({ accepted, warnings: [] })
+  expect(tokensOf(first, second)).toEqual({ accepted, weaknesses: [] })
 })
 
 test.each([
   ['changeme', 'has fewer than 32 characters'],
   [token.slice(1), 'has fewer than 32 characters'],
-  ['$SQL_TOKEN', 'not expanded'],
+  ['$SQL_TOKEN', 'has fewer than 32 characters'],
   ['$'.concat('{THE_TOKEN_OF_THE_DATABASE_IN_PRODUCTION}'), 'not expanded'],
   ['ab'.repeat(20), 'a simple pattern'],
-])('the token %j works, with a warning that does not show it', (weak, finding) => {
-  const { accepted, warnings } = tokensOf(token, weak)
+])('the token %j is weak, and its description does not show it', (weak, finding) => {
+  const { accepted, weaknesses } = tokensOf(token, weak)
   expect(accepted).toEqual([token, weak])
-  expect(warnings).toEqual([expect.stringMatching(`KONTIKI_SECOND_AUTH_TOKEN .*${finding}`)])
-  expect(warnings.join()).not.toContain(weak)
+  expect(weaknesses).toEqual([expect.stringMatching(`KONTIKI_SECOND_AUTH_TOKEN .*${finding}`)])
+  expect(weaknesses.join()).not.toContain(weak)
 })
 
 test('a token that no header can carry is refused', () => {
