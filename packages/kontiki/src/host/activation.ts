@@ -13,10 +13,10 @@ import {
   type FeatureStatus,
   featuresToActivate,
   isFeatureListed,
-  wantInitialFeatures,
 } from '../state-machine/index.ts'
 import { type ClientRequestMessage, requestOf, responseTo } from '../wire/index.ts'
 import type { AskStatus } from './comparison.ts'
+import { leadershipRequest } from './leadership-request.ts'
 import type { MigrationTrials } from './migration-trials.ts'
 import type { HostParts } from './parts.ts'
 
@@ -55,6 +55,7 @@ export class Activator {
   readonly #member: ClusterMember
   readonly #trials: MigrationTrials
   readonly #parts: HostParts
+  readonly #requestLeadership: () => void
   #pause: WritePause | null = null
   #nextCheckAt = -Infinity
   /** The term in which this leader is known to have applied all activations in its log. */
@@ -66,14 +67,18 @@ export class Activator {
     this.#member = host.member
     this.#trials = trials
     this.#parts = parts
+    this.#requestLeadership = leadershipRequest(host.member, host)
   }
 
   /** Asks all members for their features, and activates those that all support. */
   check(): void {
     if (this.#pause !== null && this.#pauseContinues(this.#pause)) return
     const { features } = this.#parts.plan.machine
-    if (features === undefined || this.#leader === null || this.#host.leadsWithOldState) return
-    wantInitialFeatures(features, this.#hasBootstrapped)
+    if (features === undefined || this.#host.leadsWithOldState) return
+    if (this.#leader === null) {
+      if (features.lacking.length > 0) this.#requestLeadership()
+      return
+    }
     const hasNew = featuresToActivate(features.offered, []) !== null
     const now = this.#parts.clock.now()
     if (now < this.#nextCheckAt || (!hasNew && features.unused.length === 0)) return
@@ -91,7 +96,7 @@ export class Activator {
   /** Holds a request while the leader pauses commands. Returns false if it need not wait. */
   holds(request: ClientRequestMessage, reply: Reply): boolean {
     const isFirstUse = this.#mayBeFirstUse(request)
-    if (isFirstUse && this.#pause === null) {
+    if (this.#pause === null && (isFirstUse || this.#awaitsEstablished(request))) {
       if (this.#leader !== null) this.#beginPause(this.#leader)
       else this.#forwardToLeader(request)
     }
@@ -132,6 +137,11 @@ export class Activator {
     return hasStartedEmpty && (founders ?? []).some((one) => one.incarnation === incarnation)
   }
 
+  /** Whether a request is a command that an old rule would apply, if it entered the log now. */
+  #awaitsEstablished({ kind }: ClientRequestMessage): boolean {
+    return kind === 'clientRequest' && Boolean(this.#parts.plan.machine.features?.lacking.length)
+  }
+
   #missingFeaturesOf(request: ClientRequestMessage): readonly string[] {
     const { features } = this.#parts.plan.machine
     if (features === undefined) return []
@@ -144,7 +154,6 @@ export class Activator {
     const lacked = this.#missingFeaturesOf(request)
     if (features === undefined || lacked.length === 0) return false
     if (features.unused.some((name) => isFeatureListed(name, lacked))) return true
-    if (lacked.some((name) => features.isUnwanted(name))) return true
     // Until the leader has applied its whole log, it cannot tell whether a feature is unused.
     const term = this.#leader?.state.currentTerm
     return term !== undefined && term !== this.#fullyAppliedTerm && !this.#hasBootstrapped
@@ -226,7 +235,6 @@ export class Activator {
   /** Dry-runs the migrations on the paused state, and activates those that pass. */
   #tryMigrations(pause: WritePause, answers: Answers): void {
     const used = [...new Set(pause.held.flatMap(([request]) => this.#missingFeaturesOf(request)))]
-    for (const name of used) this.#parts.plan.machine.features?.want(name)
     let activation = this.#agreedActivation(answers)
     this.#trials.run(activation, (failures) => {
       if (!this.#pauseContinues(pause)) return

@@ -11,8 +11,10 @@ import {
   type Features,
   type FeatureUse,
   hashedSnapshotBytesMax,
+  includesFeatures,
   jsonCodec,
   LocalFailure,
+  markAllUsed,
   primeChunks,
   type StateDigest,
   type StateMachine,
@@ -84,6 +86,8 @@ export class MachineRunner implements StateMachine<Call, Call, Reply> {
   constructor(definition: AnyDefinition<unknown>, host: MachineHost = realHost) {
     this.features = new ActiveFeatures(featuresOf(definition))
     this.features.use = commandFeatureUse(definition)
+    // The activation of the format records `state()`, which must be that of the active program.
+    this.features.established = (active) => (isActive(definition, active) ? [format2Feature] : [])
     // The default snapshot makes commands wait by itself.
     this.concurrentSnapshot = definition.snapshot === undefined || definition.concurrentSnapshot
     this.#definition = definition
@@ -233,6 +237,11 @@ function featuresOf({ version, commands, queries, migrate }: AnyDefinition<unkno
     return Object.keys(functions ?? {}).map((name) => `${kind}.${name}`)
   })
   return { version, names: [format2Feature, ...names].sort() }
+}
+
+function isActive({ version, commands }: AnyDefinition<unknown>, active: Features): boolean {
+  const names = Object.keys(commands).map((name) => `commands.${name}`)
+  return version === active.version && includesFeatures(markAllUsed(active), { version, names })
 }
 
 /** Recognizes a command by the beginning of its JSON, without decoding its input. */

@@ -68,4 +68,4 @@ export type {
   WaitingQuery,
 } from './state-machine.ts'
 export { AnswerTooLarge, CommandRefused, isLocalFailure, LocalFailure } from './state-machine.ts'
-export { activationOf, isFeatureListed, wantInitialFeatures } from './unused-features.ts'
+export { activationOf, isFeatureListed } from './unused-features.ts'

@@ -78,26 +78,20 @@ export class StoreRouter extends Runner {
     this.#store = runnerOf(store)
     this.#machines = new Map([...machines].map(([name, machine]) => [name, runnerOf(machine)]))
     const additions: string[] = []
-    const onDemand: string[] = []
-    const unusedAtFirst: string[] = []
     for (const [name, { features }] of machines) {
       if (features === undefined) continue
-      this.features.add(
-        qualifiedFeatures(name, features.known),
-        qualifiedNames(name, features.use?.onDemand),
-      )
+      this.features.add(qualifiedFeatures(name, features.known))
       additions.push(...qualifiedNames(name, features.use?.additions))
-      onDemand.push(...qualifiedNames(name, features.use?.onDemand))
-      unusedAtFirst.push(...qualifiedNames(name, features.use?.unusedAtFirst))
       features.onSnapshotWanted = () => this.features.onSnapshotWanted()
     }
     this.features.hooks = hooksForMachines(this.features, this.#machines)
     this.features.use = {
       additions,
-      onDemand,
-      unusedAtFirst,
       usedBy: (request, kind) => this.#newFeaturesUsedBy(request, kind),
     }
+    const { established: ofStore } = this.features
+    this.features.established = (active) =>
+      ofStore(active).concat(this.#establishedOfMachines(active))
   }
 
   applyInSteps(bytes: Uint8Array, context: ApplyContext): Steps<Uint8Array> {
@@ -213,6 +207,13 @@ export class StoreRouter extends Runner {
       return Object.entries(values ?? {}).map(([key, value]) => [`${name}.${key}`, value])
     })
     return { ...this.#store.describe(), ...Object.fromEntries(stats) }
+  }
+
+  #establishedOfMachines(active: Features): string[] {
+    return [...this.#machines].flatMap(([name, { features }]) => {
+      const own = featuresOfMachine(name, active)
+      return own === null ? [] : qualifiedNames(name, features?.established(own))
+    })
   }
 
   #activeMachine(name: string): Runner | null {

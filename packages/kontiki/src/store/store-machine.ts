@@ -115,20 +115,23 @@ const expiredPerRevisionMax = defineLimit('expiries.perRevisionMax', 1000, 1)
 
 const defaultSizes: StoreSizes = { blockUnits: blockUnitsMax, leafKeys: leafKeysMax }
 
+/** The features that the previous release has too, apart from that of a setting. */
+const establishedFeatures = [
+  accessFeature,
+  etcdRulesFeature,
+  expiryFeature,
+  refundsFeature,
+  transactionBatchesFeature,
+]
+
 /**
  * Servers of different versions can be in one cluster while it is upgraded. A new command or rule
- * needs a new name here, and has no effect until `features.active` has it.
+ * needs a new name here, and has no effect until `features.active` has it. Stored logs contain
+ * commands from before each activation, which must be `malformed` in a replay too.
  */
 const storeFeatures: Features = {
   version: 1,
-  names: [
-    accessFeature,
-    etcdRulesFeature,
-    checkpointsFeature,
-    expiryFeature,
-    refundsFeature,
-    transactionBatchesFeature,
-  ],
+  names: [...establishedFeatures, checkpointsFeature].sort(),
 }
 
 /** The features that are active in an empty store. They never change. */
@@ -137,7 +140,7 @@ export const initialStoreFeatures: Features = { version: 1, names: [] }
 type Context = Pick<ApplyContext, 'term' | 'index'>
 
 export class StoreMachine implements ByteMachine {
-  readonly features: ActiveFeatures = new ActiveFeatures(storeFeatures, storeFeatures.names)
+  readonly features: ActiveFeatures = new ActiveFeatures(storeFeatures, [checkpointsFeature])
   readonly access: AccessControl = new AccessControl((leaseId) => this.#leases.keysOf(leaseId))
   readonly watches: Watches
   /** Counts of the operations that this server has executed. Deleting a range counts once. */
@@ -172,8 +175,7 @@ export class StoreMachine implements ByteMachine {
 
   constructor(sizes: StoreSizes = defaultSizes) {
     this.features.restore(initialStoreFeatures)
-    // No call waits for the other two: checkpoints are a setting, and batches only save time.
-    this.features.atBootstrap = [accessFeature, etcdRulesFeature, expiryFeature, refundsFeature]
+    this.features.established = () => establishedFeatures
     this.#sizes = sizes
     this.#keySpace = new KeySpace(sizes.blockUnits, sizes.leafKeys)
     this.watches = new Watches(this.#keySpace.records, (key) => this.#keySpace.latest(key))
@@ -513,9 +515,9 @@ export class StoreMachine implements ByteMachine {
     pace: Pace,
   ): Steps<ListedResult> {
     const isValid = hasTimestampPrefix(entry)
-      ? yield* this.#applyTimestamp(entry, command, by)
+      ? yield* this.#applyTimestamp(entry, command)
       : !needsTimestamp(command)
-    if (!isValid || !this.#areFeaturesActive(command, by)) return refusal('malformed')
+    if (!isValid || !this.#areFeaturesActive(command)) return refusal('malformed')
     const result =
       this.#tryFastPut(command, by) ?? (yield* this.executeInSteps(command, term, by, pace))
     if (!isLarge(result)) return result
@@ -536,7 +538,6 @@ export class StoreMachine implements ByteMachine {
   ): Steps<Uint8Array> {
     const transactions = decodeTransactions(entry)
     if (transactions === null || !this.features.has(transactionBatchesFeature)) {
-      if (transactions !== null) this.features.want(transactionBatchesFeature)
       return encodeStoreResult(refusal('malformed'))
     }
     const denial = this.access.refusalOf(by, 'user')
@@ -560,22 +561,9 @@ export class StoreMachine implements ByteMachine {
     return encodeTransactionResults(results)
   }
 
-  #areFeaturesActive(command: StoreCommand, by: Principal): boolean {
+  #areFeaturesActive(command: StoreCommand): boolean {
     if (command.kind === 'checkpoint') return this.features.has(checkpointsFeature)
-    return !needsEtcdRules(command) || this.#requestFeature(etcdRulesFeature, command, by)
-  }
-
-  /**
-   * Requests the activation of a feature, and returns whether it is active. Until then its commands
-   * are `malformed`, as on servers with an older program.
-   */
-  #requestFeature(feature: string, command: StoreCommand, by: Principal): boolean {
-    if (this.features.has(feature)) return true
-    // Only an authorized command may request the feature, because activation prevents a rollback.
-    const isAllowed = (one: StoreCommand) => typeof this.access.check(by, one) !== 'string'
-    const parts = command.kind === 'batch' ? command.puts : [command]
-    if (parts.some(isAllowed)) this.features.want(feature)
-    return false
+    return !needsEtcdRules(command) || this.features.has(etcdRulesFeature)
   }
 
   #createPace(): Pace {
@@ -687,13 +675,13 @@ export class StoreMachine implements ByteMachine {
    * see them. Returns false if the command has no valid timestamp, or if its feature is not active
    * yet.
    */
-  *#applyTimestamp(bytes: Uint8Array, command: StoreCommand, by: Principal): Steps<boolean> {
+  *#applyTimestamp(bytes: Uint8Array, command: StoreCommand): Steps<boolean> {
     const [dateMs] = splitTimestamp(bytes)
     if (dateMs === null) return false
-    // Older releases cannot decode `ifExists`, so it must expire no keys until `refunds` is active.
+    // Before `refunds`, an entry with `ifExists` was undecodable, and so has expired no keys.
     const isRefund = command.kind === 'increment' && command.ifExists
     const feature = isRefund && this.features.has(expiryFeature) ? refundsFeature : expiryFeature
-    if (!this.#requestFeature(feature, command, by)) return false
+    if (!this.features.has(feature)) return false
     this.#commandTimestampMs = dateMs
     if (this.#expiries.nextDateMs > dateMs) return true
     const pace = this.#createPace()
@@ -777,7 +765,7 @@ export class StoreMachine implements ByteMachine {
         this.#clocks.checkpoints.apply(command, term, this.#leases)
         return this.#doneResult()
       case 'access': {
-        if (!this.#requestFeature(accessFeature, command, by)) return refusal('malformed')
+        if (!this.features.has(accessFeature)) return refusal('malformed')
         const problem = this.access.change(command.change, by)
         return problem === null ? this.#doneResult() : refusal(problem)
       }

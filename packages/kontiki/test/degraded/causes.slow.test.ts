@@ -1,4 +1,4 @@
-/** What the table does not show: the size of the fallback for `ttl`, and the texts of errors. */
+/** What the table does not show: the texts of errors, and the calls that need a feature. */
 import { beforeAll, expect, test, vi } from 'vitest'
 import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
 import { viewOf } from '../../../server/src/diagnosis/cluster-view.ts'
@@ -6,16 +6,15 @@ import { quotaLine } from '../../../server/src/diagnosis/resources.ts'
 import { KontikiError, openStore } from '../../src/index.ts'
 import { Deadline, realClock } from '../../src/library/index.ts'
 import { memberOf } from '../../src/store-api/index.ts'
-import { ExpiryLeases } from '../../src/store-api/keys/expiry-leases.ts'
 import { simulatedConditions } from './conditions.ts'
 import { SimulatedService } from './simulated-service.ts'
 
 beforeAll(async () => void (await provideDriver()), 900_000)
 
 /** Starts a store without state machines, and stops `c`. */
-async function twoOfThree(isPrevious: boolean) {
+async function twoOfThree() {
   const service = await SimulatedService.create()
-  await service.start('abc', { withoutMachines: true, isPrevious })
+  await service.start('abc', { withoutMachines: true })
   await service.ready()
   await service.sleep(100)
   await service.stop('c')
@@ -23,7 +22,7 @@ async function twoOfThree(isPrevious: boolean) {
 }
 
 test('a new cluster needs no third member for its first ttl or its first role', async () => {
-  const { store } = await twoOfThree(false)
+  const { store } = await twoOfThree()
   await store.put('key', 1, { ttl: '1h' })
   expect(await store.get('key')).toMatchObject({ leaseId: 0n, expiresAt: expect.any(Number) })
   const added = memberOf(store)?.propose({
@@ -33,63 +32,8 @@ test('a new cluster needs no third member for its first ttl or its first role', 
   await expect(added).resolves.toMatchObject({ kind: 'done' })
 })
 
-test('in an upgraded cluster, rewritten and deleted keys leave few leases', async () => {
-  const { store } = await twoOfThree(true)
-  for (let n = 0; n < 50; n++) {
-    await store.put(`key${n}`, n, { ttl: 86_400 - n })
-    await store.setTtl(`key${n}`, '1d')
-    await store.delete(`key${n}`)
-  }
-  expect(store.server.status().features?.active?.names).toEqual([])
-  expect(store.server.status().machine.leases).toBeLessThanOrEqual(2)
-})
-
-test('a key with a shared lease ends on time, and survives a refused write', async () => {
-  const { service, store } = await twoOfThree(true)
-  await store.put('key', 1, { ttl: 20 })
-  expect(await store.putIfAbsent('key', 2, { ttl: 20 })).toBe(false)
-  await service.sleep(19_800)
-  expect(await store.get('key')).not.toBeNull()
-  await service.sleep(2200)
-  expect(await store.get('key')).toBeNull()
-})
-
-test('a short ttl does not join a long lease that a new leader has restarted', async () => {
-  const { service, store } = await twoOfThree(true)
-  await store.put('first', 1, { ttl: 1 })
-  await store.put('long', 1, { ttl: 60 })
-  await service.sleep(50_000)
-  await service.admin.transferLeadership('b')
-  for (let ttl = 8; ttl < 11; ttl += 0.25) await store.put(`short/${ttl}`, 1, { ttl })
-  await service.sleep(14_000)
-  expect((await store.delete({ prefix: 'short/' })).deleted).toBe(0)
-})
-
-test('the request for a shared lease lasts as long as one of its callers waits', async () => {
-  const { service, store } = await twoOfThree(true)
-  const leases = new ExpiryLeases(memberOf(store) ?? expect.fail())
-  await service.stop('a')
-  await service.sleep(2000)
-  const hasty = [1e7, 1e8].map((ms) => leases.leaseFor(ms, { timeoutMs: 500 }).catch((e) => e.code))
-  const patient = leases.leaseFor(1e8, {})
-  expect(await Promise.all(hasty)).toEqual(['TIMEOUT', 'TIMEOUT'])
-  await service.start('a')
-  await patient
-  await service.sleep(2000)
-  expect(store.server.status().machine.leases).toBe(1)
-})
-
-test('a write gets a new lease after the shared one was revoked', async () => {
-  const { store } = await twoOfThree(true)
-  await store.put('key', 1, { ttl: '1d' })
-  const leaseId = (await store.get('key'))?.leaseId ?? 0n
-  await memberOf(store)?.propose({ kind: 'revokeLease', leaseId, term: null })
-  await store.put('key', 2, { ttl: '1d' })
-  expect((await store.get('key'))?.value).toBe(2)
-})
-
 test('a new state machine waits for the missing member, and names it', async () => {
-  const { service } = await twoOfThree(false)
+  const { service } = await twoOfThree()
   await service.stop('ab')
   await service.start('ab', { withoutMachines: false })
   for (const { machines } of service.members.values()) {
@@ -98,7 +42,7 @@ test('a new state machine waits for the missing member, and names it', async () 
 })
 
 test('writes use the reserve of a full disk, and then wait for the dead member', async () => {
-  const { service, store } = await twoOfThree(false)
+  const { service, store } = await twoOfThree()
   const write = (timeoutMs?: number) => service.member('a').delete('x'.repeat(9000), { timeoutMs })
   service.host('b').disk.capacity = 0
   while (store.server.status().disk !== 'full') await write()
@@ -157,7 +101,7 @@ test('an idle follower reports blocked writes exactly as long as its leader does
 })
 
 test('a failed backup reports a full disk rather than the timeout of another member', async () => {
-  const { service } = await twoOfThree(false)
+  const { service } = await twoOfThree()
   await service.sleep(2000)
   vi.spyOn(service.admin, 'takeSnapshot')
     .mockRejectedValueOnce(new KontikiError('TIMEOUT', 'unknown', 'b is slow'))
@@ -183,7 +127,7 @@ test('a call of several requests reports its whole timeout with a full disk too'
 })
 
 test('a backup of the keys works while a majority of the disks is full', async () => {
-  const { service } = await twoOfThree(false)
+  const { service } = await twoOfThree()
   await service.start('c')
   for (const id of 'bc') service.host(id).disk.capacity = 0
   let last = 0
@@ -197,7 +141,7 @@ test('a backup of the keys works while a majority of the disks is full', async (
 })
 
 test("a client's watch leaves a follower whose log is full", async () => {
-  const { service, store } = await twoOfThree(false)
+  const { service, store } = await twoOfThree()
   await service.start('c')
   await service.sleep(2000)
   const changes = service.connect({ c: service.addresses.c as string }).watch('key')

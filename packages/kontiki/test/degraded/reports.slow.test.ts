@@ -60,18 +60,3 @@ test('the metric can_serve is 0 after a failed migration, like health()', async 
   gauges.get('kontiki.server.can_serve')?.({ observe: (value) => void values.push(value) })
   expect([store.health().ok, values]).toEqual([false, [0]])
 })
-
-test('the upgrade of a store with a database uses no new feature, and rolls back', async () => {
-  const service = await RealService.create()
-  const active: unknown[] = []
-  for (const isPrevious of [true, false, false, true]) {
-    await service.start('a', { initial: 'a', isPrevious })
-    await service.ready()
-    await service.member('a').machines.db.run("INSERT INTO notes VALUES ('')")
-    const { features } = service.member('a').server.status()
-    active.push(features?.active?.names.filter((name) => !features.unused?.includes(name)))
-    await service.stop('a')
-  }
-  expect(active[0]).not.toHaveLength(0)
-  expect(active[2]).toEqual(active[0])
-})

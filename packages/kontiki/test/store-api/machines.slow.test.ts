@@ -160,8 +160,6 @@ test('users need the permissions of the key machines/NAME', async () => {
     { action: 'grantPermission', role: 'app', type: 'readWrite', keys: keys('notes') },
     { action: 'enable', secret: 's'.repeat(32) },
   ]
-  member.machine.features.want('access')
-  await waitFor('access control', () => member.machine.features.has('access'))
   for (const change of changes) await member.propose({ kind: 'access', change })
   const servers = member.server.address
   const ada = connectStore({ servers, machines, login: { user: 'ada', password: 'secret' } })

@@ -1,6 +1,5 @@
 /** A queue on a real server: under access control, and on a member of the last release. */
 import { expect, onTestFinished, test } from 'vitest'
-import { waitFor } from '../../../../test/harness/waiting.ts'
 import { libraryVersions, loadRelease } from '../../../../test/releases/libraries.ts'
 import { connectStore } from '../../src/index.ts'
 import { type AccessChange, keysWithPrefix } from '../../src/store/index.ts'
@@ -22,8 +21,6 @@ test("a user needs only the queue's prefix, and a denied change fails only its j
     { action: 'grantPermission', role: 'app', type: 'readWrite', keys },
     { action: 'enable', secret: 's'.repeat(32) },
   ]
-  member.machine.features.want('access')
-  await waitFor('access control', () => member.machine.features.has('access'))
   for (const change of changes) await member.propose({ kind: 'access', change })
   const login = { user: 'ada', password: 'secret' }
   const ada = connectStore({ servers: member.server.address, login, timeoutMs: 30_000 })

@@ -223,9 +223,8 @@ describe('users and roles', () => {
     expect(apply(restored, app, put('w'))).toBe('ok')
   })
 
-  test('are not activated before they are needed, and unknown until then', () => {
+  test('are unknown until their activation', () => {
     const machine = new StoreMachine()
-    expect(machine.features.offered.known.names).not.toContain('access')
     expect(apply(machine, clusterMember, put('a'))).toBe('malformed')
     expect(apply(machine, anonymous, { kind: 'access', change: enable })).toBe('malformed')
     machine.features.activate(machine.features.offered.known)

@@ -28,7 +28,6 @@ test('the rules have no effect until the log has activated them', () => {
     lax(remove(everyKey), put('a', '1')),
     transaction(transaction(range(everyKey, { sortsFirstKeys: true }))),
   ]
-  expect(machine.features.offered.known.names).toEqual([])
   for (const one of commands) expect(apply(one)).toEqual({ kind: 'error', code: 'malformed' })
   machine.features.activate(machine.features.offered.known)
   for (const one of commands) expect(apply(one)).toMatchObject({ succeeded: true })

@@ -164,7 +164,6 @@ test("only the leader's date counts, and other commands stay as they are", () =>
 
 test('until their activation, the new commands are malformed and snapshots are as before', () => {
   const machine = new Leader([])
-  expect(machine.features.offered.known.names).toEqual([])
   const transaction = { conditions: [], success: [], failure: [put('a', 1)] }
   const commands: StoreCommand[] = [
     put('a', 1),
@@ -237,9 +236,6 @@ test('a user needs to read and write a counter, and to write a key that expires'
   ]
   for (const change of changes) machine.run({ kind: 'access', change }, clusterMember)
   const app: Principal = { kind: 'user', name: 'app', passwordRevision: 0 }
-  machine.run({ kind: 'batch', puts: [put('read', 10)] }, app)
-  expect(machine.features.offered.known.names, 'a denied put').not.toContain(expiryFeature)
-  machine.run({ kind: 'batch', puts: [put('write', 10)] }, app)
   machine.features.activate(machine.features.offered.known)
   const kinds = (commandOf: (name: string) => StoreCommand) => {
     return ['read', 'write', 'readWrite'].map((name) => machine.run(commandOf(name), app)?.kind)

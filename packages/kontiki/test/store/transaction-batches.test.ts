@@ -80,7 +80,6 @@ test('before the activation a batch changes nothing, as in a release without bat
   const machine = new Leader([expiryFeature])
   machine.run(put('overdue', 10))
   machine.dateMs += 10
-  expect(machine.features.offered.known.names).not.toContain(transactionBatchesFeature)
   expect(outcomes(apply(machine, [transaction(put('a'))]))).toBe('malformed')
   expect(machine.names()).toEqual(['overdue'])
   machine.features.activate(machine.features.offered.known)
@@ -114,9 +113,6 @@ test('a put of the key-value machine with the header and lengths of a batch is m
   const bytes = Buffer.from(`\x01\x18${'6'.repeat(24)}\x1d${'x'.repeat(29)}\x00`)
   expect(decodeKvCommand(bytes)?.kind).toBe('put')
   expect(outcomes(new Leader(features).apply(bytes, context))).toBe('malformed')
-  const inactive = new Leader([])
-  inactive.apply(bytes, context)
-  expect(inactive.features.offered.known.names).not.toContain(transactionBatchesFeature)
 })
 
 test.each([

@@ -5,7 +5,7 @@ import { encodeParkable } from '../engine/parkable.ts'
 import { pieceBytes } from '../engine/pieces.ts'
 import { decodeResponse } from '../engine/values.ts'
 import type { TransactionLock } from '../write-lock/client/transaction-lock.ts'
-import { isRefusedParking, type Route, startDeadline } from './route.ts'
+import { isRefusedWrapper, type Route, startDeadline } from './route.ts'
 
 /** Resolves with the counters that have changed since the trial, if any. */
 export async function sendCommit(
@@ -26,7 +26,7 @@ export async function sendCommit(
   try {
     if (parkable.length <= pieceBytes) return await send(parkable)
   } catch (error) {
-    if (!isRefusedParking(error as KontikiError)) throw error
+    if (!isRefusedWrapper(error as KontikiError)) throw error
   }
   await lock.takeForCommit(startDeadline(route, limits))
   return await send(command)

@@ -5,17 +5,8 @@ import { pieceBytes } from '../engine/pieces.ts'
 import { encodeRequest, isRequest } from '../engine/requests.ts'
 import type { Runtime } from '../engine/runtime.ts'
 import { decodeResponse, encode, errorCodeOf } from '../engine/values.ts'
-import { isUnknownToServer, type Route } from './route.ts'
 
-const notActiveMessage =
-  'larger writes are not active yet: all members must be up, and run a release that has them'
-
-export function withPieces(
-  calls: DiskCalls,
-  runtime: Runtime,
-  timeoutMs: number,
-  missingMembers?: Route['missingMembers'],
-): DiskCalls {
+export function withPieces(calls: DiskCalls, runtime: Runtime, timeoutMs: number): DiskCalls {
   const orInPieces = (
     whole: Promise<Uint8Array>,
     send: typeof proposePieces,
@@ -29,12 +20,7 @@ export function withPieces(
         bytes.subarray(i * pieceBytes, (i + 1) * pieceBytes),
       )
       const deadline = Deadline.start(settings, runtime, timeoutMs)
-      return send(calls, runtime.newId(), pieces, deadline).catch(async (error) => {
-        if (!isUnknownToServer(error)) throw error
-        const problem = `${tooLarge.message}; ${notActiveMessage}`
-        const missing = (await missingMembers?.()) ?? ''
-        throw new KontikiError('TOO_LARGE', 'notApplied', problem + missing)
-      })
+      return send(calls, runtime.newId(), pieces, deadline)
     })
   }
   return {

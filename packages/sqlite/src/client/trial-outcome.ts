@@ -15,7 +15,6 @@ export interface Passed {
   /** Whether a procedure was fast enough to skip its next trials. */
   readonly isBrief: boolean
   /** Whether a statement of the procedure calls `changes()`. */
-  readonly readsChanges: boolean
 }
 
 interface StatementFields {
@@ -45,8 +44,8 @@ export function unpackTrialAnswer(answer: TrialAnswer): TrialOutcome | Again {
       return { kind, place }
     }
     case 'passed': {
-      const [kind, isBrief, readsChanges] = answer
-      return { kind, isBrief: isBrief === true, readsChanges: readsChanges === true }
+      const [kind, isBrief] = answer
+      return { kind, isBrief: isBrief === true }
     }
     case 'result': {
       const [kind, digest, table, corrections, chunks] = answer

@@ -9,8 +9,8 @@ import { repeat } from '../engine/runtime.ts'
 import { type CopyLag, stallCheckMs } from './copy-lag.ts'
 import { askForStep } from './large-results.ts'
 import {
+  isTooLargeToSend,
   latestIndex,
-  needsLegacyFormat,
   type OwnRequests,
   type Route,
   startDeadline,
@@ -50,7 +50,7 @@ export class TrialRouter {
   }
 
   /** Makes the next statements see all writes that have been completed. */
-  async requireLatest(limits: OperationSettings): Promise<void> {
+  async #requireLatest(limits: OperationSettings): Promise<void> {
     const route = this.#route
     if (!route.copy?.requests) return
     const sentAt = route.runtime.now()
@@ -66,8 +66,8 @@ export class TrialRouter {
     this.#hasUsedLeader = true
     const sentAt = route.runtime.now()
     const answer = await askForStep(route, request, limits).catch((error: KontikiError) => {
-      if (!needsLegacyFormat(error) || !route.copy?.requests) throw error
-      // A leader of an earlier release cannot send a large answer in pieces.
+      if (!isTooLargeToSend(error) || !route.copy?.requests) throw error
+      // The leader has not kept an answer that is too large for the network.
       this.#needsCopy = true
       return ['again', request.place]
     })
@@ -87,7 +87,7 @@ export class TrialRouter {
     if (this.#usesLeader) {
       if (own.index() < this.#index || this.#isReplaySlow(timeoutMs)) return null
       // The leader's results can include a write that has gone ahead without the lock.
-      await this.requireLatest({ timeoutMs, signal })
+      await this.#requireLatest({ timeoutMs, signal })
       if (this.#isReplaySlow(timeoutMs)) return null
     }
     let isCurrent = this.#lag.catchesUp(this.#index)
@@ -101,7 +101,7 @@ export class TrialRouter {
 
   async #waitForCopy(limits: OperationSettings): Promise<OwnRequests | null> {
     const deadline = startDeadline(this.#route, limits)
-    if (this.#usesLeader) await this.requireLatest(limits)
+    if (this.#usesLeader) await this.#requireLatest(limits)
     await waitForIndex(this.#route, this.#index, deadline)
     return this.#route.copy?.requests ?? null
   }

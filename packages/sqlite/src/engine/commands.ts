@@ -38,11 +38,6 @@ export type Correction = readonly [
   digest?: Uint8Array,
 ]
 
-/** Returns the statements in the format of earlier releases, in which every counter must match. */
-export function toLegacyStatements(statements: readonly Recorded[]): Recorded[] {
-  return statements.map(([call, digest]) => [call, digest])
-}
-
 /**
  * Whether SQLite enforces foreign keys in a transaction. With false, the commit fails if it leaves
  * a row without its parent. With `unchecked`, which needs `revision5`, it does not.

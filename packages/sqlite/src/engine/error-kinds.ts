@@ -12,8 +12,6 @@ export type ErrorKind =
   | 'enforcedKey'
   /** A server lacks a command or a request, or the log has not activated it yet. */
   | 'unknownRequest'
-  | 'temporaryBeforeRevision3'
-  | 'pragmaBeforeRevision5'
   /** A result exceeds the limit for the log and the network. */
   | 'remoteLimit'
   /** A result exceeds the larger limit of a member's own copy. */
@@ -31,9 +29,6 @@ const storedErrors: readonly (readonly [code: string, text: RegExp, kind: ErrorK
   ['BAD_INPUT', /^the request is not one for this database$/, 'unknownRequest'],
   ['TOO_LARGE', /^the result has more than 1048576 bytes/, 'remoteLimit'],
   ['TOO_LARGE', /^the result has more than /, 'memberLimit'],
-  ['REFUSED', /^a temporary object is refused: it would exist only/, 'temporaryBeforeRevision3'],
-  ['REFUSED', /^PRAGMA .* it would affect only one connection$/, 'pragmaBeforeRevision5'],
-  ['REFUSED', /^pragma[ _].* it differs by server$/i, 'pragmaBeforeRevision5'],
   ['REFUSED', /^(PRAGMA writable_schema|ANALYZE) is refused/, 'statementOfDump'],
   ['REFUSED', /^VACUUM is refused/, 'refusedVacuum'],
   ['TOO_MUCH_WORK', /^the setting skipEntry /, 'skippedEntry'],

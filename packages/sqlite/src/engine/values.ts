@@ -179,7 +179,7 @@ export function decodeEach(bytes: Uint8Array): unknown[] {
   return values
 }
 
-/** Part of the protocol: by this text, clients of all releases recognise an older server. */
+/** Part of the protocol: by this text, clients recognise a request that a server does not know. */
 export function malformed(): SqlError {
   return new SqlError('BAD_INPUT', 'the request is not one for this database')
 }

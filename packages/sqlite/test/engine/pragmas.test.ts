@@ -2,9 +2,7 @@
 import { beforeEach, expect, onTestFinished, test } from 'vitest'
 import { Connection } from '../../src/engine/connection.ts'
 import { type Driver, openDriver } from '../../src/engine/driver.ts'
-import { featureUseOf } from '../../src/engine/feature-use.ts'
 import { revision5 } from '../../src/engine/features.ts'
-import { migrationNeedsRevision5 } from '../../src/engine/migration-script.ts'
 import { parseForeignKeys } from '../../src/engine/pragma.ts'
 import { fixedSettings } from '../../src/engine/pragma-settings.ts'
 import { libsqlHandler } from '../../src/libsql.ts'
@@ -33,11 +31,6 @@ function openPlain() {
   onTestFinished(() => plain.close())
   plain.exec(`PRAGMA foreign_keys = ON; ${schema}`)
   return (sql: string) => rowsOf(plain, sql)
-}
-
-function usesRevision5({ log }: Copy): boolean {
-  const { usedBy } = featureUseOf({})
-  return log.some(({ command }) => usedBy(command, 'command').includes(revision5))
 }
 
 /** Returns the rows of a statement alone, in a batch, and in a transaction that commits. */
@@ -155,17 +148,15 @@ test.each([
   ['PRAGMA query_only = 0 1', 'syntax error'],
   ['PRAGMA page_count', 'can differ between members'],
   ['SELECT * FROM main.pragma_table_list', 'can differ between members'],
-])('a transaction refuses %s, and keeps the rollback', async (sql, reason) => {
+])('a transaction refuses %s, and goes on', async (sql, reason) => {
   const copy = new SimulatedCopy({ migrations: [schema] })
-  copy.features = copy.features.filter((name) => name !== revision5)
   await copy.db.transaction(async (tx) => {
     await expect(tx.table(sql)).rejects.toThrow(reason)
     await tx.exec(write)
   })
-  expect(usesRevision5(copy)).toBe(false)
 })
 
-test('queries, ignored pragmas and those of earlier releases keep the rollback', async () => {
+test('queries and ignored pragmas work in each kind of call', async () => {
   const copy = new SimulatedCopy({ migrations: [`PRAGMA main.foreign_keys = ON; ${schema}`] })
   await copy.db.table('PRAGMA temp.table_info(users)')
   await copy.db.run('PRAGMA legacy_alter_table = OFF')
@@ -176,7 +167,6 @@ test('queries, ignored pragmas and those of earlier releases keep the rollback',
   const stream = new RawStream(libsqlHandler(copy.db, { insecure: true }))
   const results = await stream.send(...statements.map((sql) => execute(sql)))
   expect(results.map(({ rows }) => rows.length)).toEqual([0, 0, 1, 0, 0])
-  expect(usesRevision5(copy)).toBe(false)
 })
 
 test.each([
@@ -194,10 +184,6 @@ test.each([
   await tx.rollback()
   copy.features = copy.features.filter((name) => name !== revision5)
   await expect(copy.write(sql)).rejects.toMatchObject({ code: 'REFUSED', message })
-  await copy.connect().transaction(async (later) => {
-    await expect(later.table(sql)).rejects.toThrow('run Kontiki 0.10 or later')
-    await later.exec(write)
-  })
 })
 
 test("a connection's cache gives no new pragma to an entry without the feature", () => {
@@ -210,33 +196,13 @@ test("a connection's cache gives no new pragma to an entry without the feature",
   expect(() => connection.write(sql)).toThrow('is refused')
 })
 
-test('a migration with a plain OFF needs the feature for another new pragma', () => {
-  const script = 'PRAGMA foreign_keys = OFF; DELETE FROM users'
-  expect(migrationNeedsRevision5(script)).toBe(false)
-  expect(migrationNeedsRevision5(`${script}; PRAGMA query_only = 0`)).toBe(true)
-})
-
-test('a procedure activates the feature with its first new pragma', async () => {
-  const procedures = {
-    run: { 1: (tx: { run(sql: string): unknown }, sql: string) => void tx.run(sql) },
-  }
-  const copy = new SimulatedCopy({ migrations: [schema], procedures })
-  copy.features = copy.features.filter((name) => name !== revision5)
-  await copy.db.call('run', ['PRAGMA table_info(users)'])
-  expect(usesRevision5(copy)).toBe(false)
-  await expect(copy.db.call('run', ['PRAGMA query_only = 0'])).rejects.toThrow('0.10 or later')
-  expect(usesRevision5(copy)).toBe(true)
-  copy.features.push(revision5)
-  await copy.db.call('run', ['PRAGMA query_only = 0'])
-})
-
 test.each([
   ['main.foreign_keys = OFF', 'foreign keys are always on'],
   ['foreign_keys = disabled', null],
 ])('a migration with %s keeps child rows, unless its entry is older', async (pragma, error) => {
   const rebuild = `PRAGMA ${pragma}; DELETE FROM users; INSERT INTO users VALUES (1, 'Eve')`
   const copy = new SimulatedCopy({ migrations: [schema, rebuild] })
-  expect([await copy.rows('SELECT * FROM notes'), usesRevision5(copy)]).toEqual([[[1]], true])
+  expect(await copy.rows('SELECT * FROM notes')).toEqual([[1]])
   const old = new SimulatedCopy()
   old.features = old.features.filter((name) => name !== revision5)
   await old.propose(['migrate', 1, schema])

@@ -46,14 +46,3 @@ test('a query that the copy has answered does not run on the leader too', async 
   await clock.sleep(5 * roundTripMs)
   expect(query.mock.calls.filter(([bytes]) => Buffer.from(bytes).includes('SELECT'))).toEqual([])
 })
-
-test('the first use of changes() does not wait for a copy that is behind', async () => {
-  const { clock, db, query } = await open()
-  await using tx = await db.begin()
-  await tx.run('INSERT INTO t VALUES (1), (2)')
-  const counted = tx.get('SELECT changes() AS count')
-  expect(await clock.timeOf(counted)).toBeLessThan(5 * roundTripMs)
-  expect(await counted).toEqual({ count: 2 })
-  // The copy lacks the entry that activates the feature, so the leader must run the statement.
-  expect(query.mock.calls.some(([bytes]) => Buffer.from(bytes).includes('changes()'))).toBe(true)
-})

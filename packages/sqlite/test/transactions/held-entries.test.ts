@@ -1,7 +1,7 @@
 /** The flag that holds plain writes back, and the entries that are answered during a trial. */
 import { join } from 'node:path'
 import { beforeEach, expect, onTestFinished, test, vi } from 'vitest'
-import { decodeCommand } from '../../src/engine/commands.ts'
+import type { Command } from '../../src/engine/commands.ts'
 import { decodeEarlyWrite, encodeEarlyWrite } from '../../src/engine/early-write.ts'
 import { Engine, internalTablesSql } from '../../src/engine/engine.ts'
 import { revision2 } from '../../src/engine/features.ts'
@@ -112,19 +112,15 @@ test('only a complete early write is unwrapped', () => {
   expect(others.map(decodeEarlyWrite)).toEqual([null, null, null])
 })
 
-test('before the activation, writes work as before, and new commands are unknown', async () => {
+test('before the second revision, an entry with one of its commands is malformed', async () => {
   const copy = new SimulatedCopy()
   copy.features = []
-  await copy.db.run('CREATE TABLE t (n)')
-  await copy.db.run('INSERT INTO t VALUES (1)')
-  await expect(copy.db.begin({ timeoutMs: 400 })).rejects.toMatchObject({ code: 'NOT_ACTIVE' })
-  for (const [i, { command }] of copy.log.entries()) {
-    if (decodeCommand(command)[0] === 'batch') continue
-    expect(() => decodeResponse(copy.results[i] as Uint8Array)).toThrow(malformed())
+  await copy.write('CREATE TABLE t (n)')
+  const write = ['write', encode(['batch', ['INSERT INTO t VALUES (1)', [], null]]), true, true]
+  for (const command of [['hold'], ['commit', ['', 0, true], []], write]) {
+    await expect(copy.propose(command as Command)).rejects.toThrow(malformed())
   }
-  copy.features = new SimulatedCopy().features
-  await copy.db.transaction((tx) => tx.run('UPDATE t SET n = n + 1'))
-  expect(await copy.rows('SELECT n FROM t')).toEqual([[2]])
+  expect(await copy.rows('SELECT n FROM t')).toEqual([])
 })
 
 test('malformed requests get an error', async () => {

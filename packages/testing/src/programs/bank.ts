@@ -108,12 +108,10 @@ export class Bank implements Workload {
   }
 
   /** Sends a transfer too large for one request. The leader may crash between its chunks. */
-  async #transferLarge(db: Database, mayCrash = true): Promise<void> {
+  async #transferLarge(db: Database): Promise<void> {
     const { world, random, marks } = this.#stage
     const { leader, options } = world
-    const active = leader?.running?.parts.plan.machine.features?.active?.names ?? []
-    const isFirstUse = !active.some((name) => name.endsWith('.revision-3'))
-    if (mayCrash && leader !== null && random.chance(0.5)) {
+    if (leader !== null && random.chance(0.5)) {
       world.later(random.between(0, 30 * (options.delayMeanMs + options.disk.syncMeanMs)), () => {
         leader.crash('kill')
         world.deployment.restart(leader)
@@ -127,11 +125,6 @@ export class Bank implements Workload {
         ? db.batch(statements)
         : db.transaction((tx) => tx.batch(statements)))
       marks.hit('SQL write sent in pieces')
-    }).catch(async (error) => {
-      if (!isFirstUse || error.code !== 'TOO_LARGE') throw error
-      // Faults have delayed the activation of chunked writes, which needs all members. Retry.
-      await this.#stage.sleep(500)
-      await this.#transferLarge(db, false)
     })
   }
 

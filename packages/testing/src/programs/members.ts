@@ -1,12 +1,7 @@
 /** Runs the member of `openStore` on each server, with its `StoreGuard` and its state machines. */
 import type { Database } from '@kontiki/sqlite'
 import { type DiskMachine, defineMachine, type Machine } from 'kontiki/internal/library'
-import type { FeatureStatus } from 'kontiki/internal/state-machine'
-import {
-  decodeTransactionResults,
-  firstQuotaBytes,
-  initialStoreFeatures,
-} from 'kontiki/internal/store'
+import { decodeTransactionResults, firstQuotaBytes } from 'kontiki/internal/store'
 import { memberMachine, type OtherHasher, StoreRouter } from 'kontiki/internal/store-api'
 import type { CrashKind, GivenParts, RunningHost, Workload, WorldServer } from '../sim/index.ts'
 import { EmbeddedServer, SimulatedMember } from '../simulated-member.ts'
@@ -94,11 +89,6 @@ export class Members implements Workload {
     const embedded = new EmbeddedServer(world, null, running)
     const member = new SimulatedMember(embedded, machine, limits, { otherHashes: fakeHashes })
     this.running.set(server, member)
-    // Until `featuresFromMs`, the member offers only the features of an earlier release.
-    const limit = (own: FeatureStatus): FeatureStatus => {
-      return world.now < options.featuresFromMs ? { ...own, known: initialStoreFeatures } : own
-    }
-    running.host.workers = { hasSuccessor: false, limit }
   }
 
   ended(server: WorldServer, kind: CrashKind): void {

@@ -29,8 +29,6 @@ export interface ProgramOptions extends HostOptions {
   readonly hasWrongClock: boolean
   /** A quota that the operator fills from time to time; null for the default one. */
   readonly smallQuotaBytes: number | null
-  /** Before this time, members offer only the features of an earlier release. */
-  readonly featuresFromMs: Milliseconds
   readonly disaster: 'restore' | 'recover' | null
 }
 
@@ -79,7 +77,6 @@ export function drawOptions(random: Random, overrides: Overrides, hasSql: boolea
       activities.includes('keys') &&
       !hasTasks &&
       random.chance(0.7),
-    featuresFromMs: isPlain ? random.pick([0, 0, 0.5]) * durationMs : 0,
     disaster: isPlain ? random.pick(['restore', 'recover', null]) : null,
     smallQuotaBytes: null,
   })

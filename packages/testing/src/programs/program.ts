@@ -95,7 +95,6 @@ export class Program {
     const store = member ? new MemberStore(member, jsonCodec()) : new Store(connection, jsonCodec())
     const { timeoutMs } = stage.options.client
     connection.timeoutMs = timeoutMs
-    connection.writes.sharingMin = 2
     this.name = runtime.process.host
     connection.leases.onExtended = (id, untilMs) => checks.holders.extended(this.name, id, untilMs)
     this.#connection = connection

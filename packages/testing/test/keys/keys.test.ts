@@ -1,8 +1,6 @@
 /** Keys that expire, counters and updates in a simulated cluster, with outages and deploys. */
 import { bytesCodec } from 'kontiki'
-import { expiryFeature, type StoreMachine } from 'kontiki/internal/store'
 import { expect, test } from 'vitest'
-import type { SimulatedCluster } from '../../src/index.ts'
 import { open } from './key-users.ts'
 
 test('a check may only throw, but must not be async', async () => {
@@ -81,38 +79,6 @@ test('a JSON value keeps its characters, and one that is not UTF-8 is refused', 
   expect((await store.get('text'))?.value).toBe('\ufeffä€😀\ufffd')
   await store.typed('', bytesCodec).put('text', Uint8Array.of(0x22, 0xe4, 0x22))
   await expect(store.get('text')).rejects.toThrow('no UTF-8')
-})
-
-test('ttl and increment use leases and updates until the last member has the feature', async () => {
-  const { cluster, leader, status, ada, bob } = open()
-  await leader()
-  const earlier = cluster.serverIds.find((id) => id !== cluster.leader) as string
-  const { features } = (cluster as unknown as SimulatedCluster).machine(earlier) as StoreMachine
-  const names = features.known.names.filter((name) => name !== expiryFeature)
-  features.known = { version: 1, names }
-  await ada.put('leased', 1, { ttl: '4500ms' })
-  expect((await ada.get('leased'))?.leaseId).not.toBe(0n)
-  const startedAt = cluster.nowMs
-  expect(await ada.putIfAbsent('leased', 2, { ttl: '1d' })).toBe(false)
-  expect(cluster.nowMs - startedAt, 'only the first call waits').toBeLessThan(500)
-  const increments = [ada, bob, ada, bob].map((store) => store.increment('count', 2, { ttl: 5 }))
-  expect((await Promise.all(increments)).sort()).toEqual([2, 4, 6, 8])
-  const refunds = ['count', 'missing'].map((key) => ada.increment(key, -1, { create: false }))
-  expect(await Promise.all(refunds)).toEqual([7, 0])
-  await ada.put('text', 'no number' as never)
-  await expect(ada.increment('text')).rejects.toMatchObject({ code: 'notInteger' })
-  await cluster.run(7000)
-  expect(status()?.machine).toMatchObject({ keys: 1, leases: 0 })
-
-  await ada.put('before', 1, { ttl: 3 })
-  cluster.crash(earlier)
-  cluster.restart(earlier)
-  await cluster.until(() => status()?.features?.active?.names.includes(expiryFeature) === true)
-  await ada.put('after', 1, { ttl: 3 })
-  expect(await ada.increment('after')).toBe(2)
-  expect((await ada.get('after'))?.leaseId).toBe(0n)
-  await cluster.run(5000)
-  expect(status()?.machine).toMatchObject({ keys: 1, leases: 0 })
 })
 
 test('updates count once each while leaders crash', async () => {

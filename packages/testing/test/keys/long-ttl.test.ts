@@ -16,7 +16,7 @@ function calendar(cluster: { readonly nowMs: number }) {
 test('a key for 30 days ends on time with a new leader each day', async () => {
   const { cluster, leader, status, ada, bob } = open()
   const clock = calendar(cluster)
-  await ada.increment('activates the feature')
+  await leader()
   const sentAt = clock.date()
   await ada.put('token', 1, { ttl: '30d' })
   const storedAt = clock.date()

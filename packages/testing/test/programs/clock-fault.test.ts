@@ -8,8 +8,8 @@ import { faultNamed, HostWorld, Marks } from '../../src/sim/index.ts'
 test('the only voter, as after `kontiki recover`, keeps the right time', async () => {
   const overrides = { servers: 1, foreign: null, safetyMs: 15_000, faults: null, programs: true }
   const fits = (seed: number): boolean => {
-    const { pace, disaster, featuresFromMs } = programOptions(seed, overrides)
-    return pace === 1 && disaster === 'recover' && featuresFromMs === 0
+    const { pace, disaster } = programOptions(seed, overrides)
+    return pace === 1 && disaster === 'recover'
   }
   let seed = 1
   while (!fits(seed)) seed += 1

@@ -45,8 +45,6 @@ export class BatchedWrites {
     const result = await this.#sender.resultOf(command, response)
     return result.kind === 'sum' ? result.sum : unexpected(result)
   }
-  /** Batching starts at this many concurrent transactions per second. Simulations lower it. */
-  sharingMin = 100
   readonly transactions: TransactionBatches
 
   constructor(connection: StoreConnection, sender: BatchSender) {
@@ -55,7 +53,6 @@ export class BatchedWrites {
     this.transactions = new TransactionBatches(this.#batches, {
       propose: (command, settings) => sender.client.propose(command, settings),
       now: () => connection.runtime.now(),
-      sharingMin: () => this.sharingMin,
       startDeadline: (settings) =>
         Deadline.start(settings, connection.runtime, connection.timeoutMs),
     })

@@ -21,8 +21,6 @@ import { Batch, type Batches } from './batches.ts'
 /** What the batches need from the connection of their store. */
 interface TransactionSender extends Pick<ByteClient, 'propose'> {
   now(): number
-  /** Returns the number of concurrent transactions per second at which batching starts. */
-  sharingMin(): number
   startDeadline(settings: ProposeSettings): Deadline
 }
 
@@ -45,8 +43,6 @@ export class TransactionBatches {
   /** Whether the cluster accepts batches. None is sent before, as a refusal reorders commands. */
   #isBatchingActive = false
   #nextProbeAt = -Infinity
-  /** Counts the transactions that could have been batched, in the second that ends at `endsAt`. */
-  #unbatchedCounter = { count: 0, endsAt: -Infinity }
 
   constructor(batches: Batches, sender: TransactionSender) {
     this.#batches = batches
@@ -88,21 +84,11 @@ export class TransactionBatches {
       })
       return
     }
-    const isWorthAsking = calls.length > 1 && this.#countUnbatched(calls.length)
     for (const [at, { bytes, resolve }] of calls.entries()) {
       const response = this.#sender.propose(bytes, settings)
-      if (at === 1 && isWorthAsking) response.then(this.#probeBatching, () => {})
+      if (at === 1) response.then(this.#probeBatching, () => {})
       resolve(response)
     }
-  }
-
-  /** Counts unbatched transactions. Returns true if their rate justifies activating batches. */
-  #countUnbatched(count: number): boolean {
-    const now = this.#sender.now()
-    if (now >= this.#unbatchedCounter.endsAt)
-      this.#unbatchedCounter = { count: 0, endsAt: now + 1000 }
-    this.#unbatchedCounter.count += count
-    return this.#unbatchedCounter.count >= this.#sender.sharingMin()
   }
 
   /** Sends a batch. Each transaction that was not executed is sent again, in the time left. */
@@ -121,8 +107,8 @@ export class TransactionBatches {
   }
 
   /**
-   * Sends an empty batch to test whether batches are active. That also requests their activation,
-   * which prevents a rollback. So it is sent only if the store accepted the transaction `after`.
+   * Sends an empty batch to test whether batches are active, which makes a leader of release 0.10.0
+   * activate them. It is sent only if the store accepted the transaction `after`.
    */
   readonly #probeBatching = (after: Uint8Array): void => {
     if (this.#isBatchingActive || this.#sender.now() < this.#nextProbeAt) return

@@ -30,8 +30,6 @@ export interface Update {
   change(value: Uint8Array | null): Uint8Array | null
   /** Replaces the key's lease or expiry. Default: the key keeps it. */
   readonly end?: PutLifetime | undefined
-  /** Returns the lease for the key, if this update creates the key. Default: none. */
-  leaseOfNewKey?(settings: ProposeSettings): Promise<bigint>
 }
 
 type Transact = (command: TransactionRequest, settings: ProposeSettings) => Promise<StoreResult>
@@ -279,10 +277,7 @@ export class Updates {
     const session = [...calls].some((call) => call.session !== false)
     const callsBefore = calls.size
     const { value, changes, failures } = applyChanges(calls, entry)
-    let end = value === null ? null : this.#leaseOrExpiryOf(queue, changes, entry)
-    if (entry === undefined && changes[0]?.update.leaseOfNewKey !== undefined && !end?.ttlMs) {
-      end = { leaseId: await changes[0].update.leaseOfNewKey(this.#requestSettingsOf(round)) }
-    }
+    const end = value === null ? null : this.#leaseOrExpiryOf(queue, changes, entry)
     if (value === null || end === null) return { kind: 'unchanged', failures }
     // Recompute if a call has timed out or aborted meanwhile: its change must not be written.
     if (calls.size !== callsBefore) return { kind: 'again', entry }
@@ -297,7 +292,7 @@ export class Updates {
     round.isWriting = true
     const result = await this.#send(round, 'transaction', (limits) => {
       return this.#transact(command, { ...limits, session })
-        .catch(changes[0]?.update.leaseOfNewKey === undefined ? nullIfLeaseEnded : null)
+        .catch(nullIfLeaseEnded)
         .catch(rethrowUnlessTooLarge)
     })
     round.isWriting = false

@@ -35,7 +35,7 @@ export async function sendWithRetry(
   }
 }
 
-/** Whether a retry can succeed. `malformed` is returned until expiring keys are activated. */
+/** Whether a retry can succeed. A leader of 0.10.0 returns `malformed` for an inactive feature. */
 function isTransient(error: unknown): boolean {
   if (!(error instanceof StoreError)) return isTemporary(error)
   return error.code === 'noSpace' || error.code === 'malformed'

@@ -121,10 +121,7 @@ function changeMethods(member: EtcdBackend): Methods {
 }
 
 async function propose(by: Requester, change: AccessChange): Promise<number> {
-  const result = await by.proposeWithFeature({ kind: 'access', change }, 'done')
-  if (result !== null) return result.revision
-  const problem = 'for the first user or role, all members must run a version that has them'
-  throw etcdError(Status.FAILED_PRECONDITION, `${problem}: start or upgrade them`)
+  return (await by.proposeWithFeature({ kind: 'access', change }, 'done')).revision
 }
 
 /** Hashes the request's password, or returns the bcrypt hash that the client sent in base64. */

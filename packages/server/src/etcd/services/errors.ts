@@ -69,6 +69,7 @@ const clusterErrors: Readonly<Partial<Record<KontikiErrorCode, readonly [Status,
 export function etcdErrorOf(error: unknown): unknown {
   if (error instanceof StoreError) return etcdError(...storeErrors[error.code])
   if (!(error instanceof KontikiError)) return error
+  if (error.code === 'NOT_ACTIVE') return etcdError(Status.FAILED_PRECONDITION, error.message)
   const mayCommit = error.code === 'DISK_FULL' && error.outcome !== 'notApplied'
   const known = mayCommit ? timedOut : clusterErrors[error.code as KontikiErrorCode]
   return known === undefined ? error : etcdError(...known)

@@ -13,7 +13,6 @@ import {
   needsEtcdRules,
   type Operation,
   type PutRequest,
-  problemOf,
   type RangeRequest,
   type SortTarget,
   type TransactionRequest,
@@ -126,7 +125,7 @@ async function transact(
   return by.read(transaction, 'transaction')
 }
 
-/** Proposes a transaction. Uses etcd's laxer rules only if needed: earlier releases lack them. */
+/** Proposes a transaction. Only one that needs etcd's laxer rules is marked for them. */
 async function proposeTransaction(
   call: Call,
   by: Requester,
@@ -137,26 +136,7 @@ async function proposeTransaction(
   } catch (error) {
     if (!(error instanceof StoreError && error.code === 'duplicateKey')) throw error
   }
-  const lax = { ...transaction, isLax: true } as const
-  // Validate first: `proposeWithFeature` would mistake a malformed request for an inactive feature.
-  const problem = problemOf(lax, by.store.operationsMax)
-  if (problem !== null) throw new StoreError(problem)
-  const result = await by.proposeWithFeature(lax, 'transaction')
-  return result ?? by.propose(withoutEtcdRules(transaction), 'transaction')
-}
-
-function withoutEtcdRules(operation: Operation): Operation {
-  if (operation.kind === 'range') {
-    const { sortsFirstKeys: _, negativeRevision: __, ...range } = operation
-    return range
-  }
-  if (operation.kind !== 'transaction') return operation
-  const { success, failure } = operation
-  return {
-    ...operation,
-    success: success.map(withoutEtcdRules),
-    failure: failure.map(withoutEtcdRules),
-  }
+  return by.proposeWithFeature({ ...transaction, isLax: true }, 'transaction', call)
 }
 
 /* Conversion of etcd's requests to operations of the store. */

@@ -1,6 +1,5 @@
 /** Sends the commands and queries of a call to the store, with the permissions of its sender. */
 
-import { setTimeout as delay } from 'node:timers/promises'
 import { type Call, GrpcError, Status } from '@kontiki/grpc'
 import { type AdminSettings, type ProposeSettings, StoreError } from 'kontiki'
 import {
@@ -11,7 +10,7 @@ import {
   type StoreCommand,
   type StoreQuery,
 } from 'kontiki/internal/store'
-import type { PutCaller, StoreConnection } from 'kontiki/internal/store-api'
+import { type PutCaller, type StoreConnection, whenActive } from 'kontiki/internal/store-api'
 import { checkAlarms } from './alarms.ts'
 import type { EtcdBackend } from './backend.ts'
 import { etcdErrorOf, throwEtcdError } from './errors.ts'
@@ -19,8 +18,8 @@ import { etcdErrorOf, throwEtcdError } from './errors.ts'
 /** How many keys a busy host changes per millisecond. It scales timeouts with the store's size. */
 const changedKeysPerMs = 25
 
-/** Retry delays while the leader activates a feature. Their sum is below etcdctl's 5 s timeout. */
-const activationPausesMs = [10, 40, 150, 300, 500, 1000, 1000, 1000]
+/** How long a command waits for its feature. This is below etcdctl's timeout of 5 s. */
+const activationWaitMs = 4000
 
 /** Timeouts are rounded up to multiples of this, as only writes with equal ones share an entry. */
 const timeoutStepMs = 100
@@ -101,23 +100,14 @@ export class Requester {
     return result
   }
 
-  /**
-   * Replicates a command that needs a feature. The first such command is refused, and makes the
-   * leader activate the feature, so this retries. Returns null if a member is down or too old.
-   */
-  async proposeWithFeature<K extends ResultKind>(
+  /** Like `propose`, for a command that needs a feature. */
+  proposeWithFeature<K extends ResultKind>(
     command: StoreCommand,
     kind: K,
-  ): Promise<ResultOf<K> | null> {
-    for (const pauseMs of [...activationPausesMs, 0]) {
-      try {
-        return await this.propose(command, kind)
-      } catch (error) {
-        if (!(error instanceof StoreError && error.code === 'malformed')) throw error
-      }
-      await delay(pauseMs)
-    }
-    return null
+    call?: Call,
+  ): Promise<ResultOf<K>> {
+    const send = () => this.propose(command, kind, call)
+    return whenActive(this.store, command, { timeoutMs: activationWaitMs }, send)
   }
 
   /**

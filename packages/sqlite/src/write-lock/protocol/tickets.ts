@@ -3,8 +3,8 @@
  * plain writes also states their place among that client's transactions: the writes of `web/7>4`
  * were all called after the tickets up to `web/4` were made. The writes of `web/7>4!` are also
  * urgent. The transaction `web/7+` accepts an early grant. The client `3f9a@b` runs in the instance
- * `b`. These facts are part of the ticket, because servers of earlier releases reject a request
- * with an unknown field.
+ * `b`. These facts are part of the ticket, because servers of release 0.10.0 reject a request with
+ * an unknown field.
  */
 import type { Ticket } from '../../engine/requests.ts'
 
@@ -14,12 +14,11 @@ const instanceLengthMax = 100
 export interface DecodedTicket {
   readonly ticket: Ticket
   readonly client: string
-  /** A client of an earlier release does not name its instance. */
   readonly instance: string
   readonly number: number
-  /** For plain writes: how many tickets preceded them; 0 for a client of an earlier release. */
+  /** For plain writes: how many tickets preceded them. */
   readonly ticketsBefore: number
-  /** For plain writes: whether one may have a short timeout. Earlier releases do not say. */
+  /** For plain writes: whether one may have a short timeout. */
   readonly isUrgent: boolean
 }
 
@@ -54,6 +53,6 @@ export function decodeTicket(ticket: Ticket): DecodedTicket {
     instance: /@([\w.:[\]-]+)\//.exec(ticket)?.[1] ?? 'an unnamed client',
     number: Number.parseInt(ticket.slice(client.length), 10),
     ticketsBefore: Number(/>(\d+)!?$/.exec(ticket)?.[1] ?? 0),
-    isUrgent: ticket.endsWith('!') || !ticket.includes('>'),
+    isUrgent: ticket.endsWith('!'),
   }
 }

@@ -99,10 +99,8 @@ test('writes share the lock, and others join them only while no transaction wait
   expect(drain(queue, 1)).toEqual(['a/1>0 b/1>0', 't/1', 'c/1>0 d/1>0'])
 })
 
-test.each([
-  ['an urgent write', 'u/1>0!'],
-  ['a write of an earlier release', 'u/1'],
-])('%s ends the phase of transactions', (_, ticket) => {
+test('an urgent write ends the phase of transactions', () => {
+  const ticket = 'u/1>0!'
   const queue = afterWrites(10)
   for (const request of [transaction('t/2'), writes('w/2>1'), writes(ticket)]) {
     queue.take(request, 10)
