@@ -6,7 +6,6 @@
 
 import * as readline from 'node:readline'
 import type { Readable, Writable } from 'node:stream'
-import { StringDecoder } from 'node:string_decoder'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 
 interface TerminalOptions {
@@ -114,6 +113,7 @@ export class Terminal {
 /*
  * Splitting a byte stream into lines. A line ends with a line feed, with an optional carriage
  * return before it, or at the end of the text. The bytes are UTF-8; invalid ones become U+FFFD.
+ * A byte order mark at the start is dropped.
  */
 
 /** Maximum length of a line. The rest of a longer line is dropped and replaced by U+2026. */
@@ -122,7 +122,7 @@ const lineCharactersMax: number = 1024 * 1024
 const truncationMark = '\u2026'
 
 export class LineSplitter {
-  readonly #decoder = new StringDecoder('utf8')
+  readonly #decoder = new TextDecoder()
   readonly #charactersMax: number
   /** The beginning of a line whose end has not arrived yet. */
   #partialLine = ''
@@ -134,7 +134,7 @@ export class LineSplitter {
 
   /** Adds a piece of the stream, and returns the lines that end in it. */
   push(piece: Uint8Array): string[] {
-    const parts = this.#decoder.write(piece).split('\n')
+    const parts = this.#decoder.decode(piece, { stream: true }).split('\n')
     return parts.flatMap((part, i) => {
       this.#appendToLine(part)
       return i === parts.length - 1 ? [] : [this.#takeLine()]
@@ -143,7 +143,7 @@ export class LineSplitter {
 
   /** Returns the last line if the text did not end with a line feed. */
   end(): string[] {
-    this.#appendToLine(this.#decoder.end())
+    this.#appendToLine(this.#decoder.decode())
     return this.#partialLine === '' ? [] : [this.#takeLine()]
   }
 

@@ -42,3 +42,8 @@ test('a line that is too long is cut and marked, and the next one is complete', 
     ])
   }
 })
+
+test('a byte order mark is not a part of the first line', () => {
+  const bytes = new TextEncoder().encode('\ufeffinsert\r\nupdate\r\n')
+  expect(split(new LineSplitter(), bytes, [1])).toEqual(['insert', 'update'])
+})
