@@ -6,7 +6,7 @@
 
 /** Removes spaces and quotes around a value. `docker --env-file` and cmd.exe pass them on. */
 export function unquoted(text: string): string {
-  return text.trim().replace(/^(?:"(.*)"|'(.*)'|“(.*)”|‘(.*)’)$/, '$1$2$3$4')
+  return text.trim().replace(/^(?:"(.*)"|'(.*)')$/, '$1$2')
 }
 
 /** The milliseconds of each unit. Months and years are missing, because their lengths vary. */

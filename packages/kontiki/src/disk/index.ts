@@ -22,4 +22,10 @@ export type { Durability } from './node-file.ts'
 export { closeToOthers } from './permissions.ts'
 export { withDescriptors } from './spare-descriptors.ts'
 export { cgroupBytes, hasCode, isWindows } from './system.ts'
-export { decodeText, readTextFile, userPath } from './user-files.ts'
+export {
+  decodeText,
+  readTextFile,
+  UndecodableText,
+  UserTextDecoder,
+  userPath,
+} from './user-files.ts'

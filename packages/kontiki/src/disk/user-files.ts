@@ -1,8 +1,8 @@
 /** Reads the text files that users write, and the paths that they type. */
-import { isUtf8 } from 'node:buffer'
 import { existsSync, readFileSync } from 'node:fs'
 import { homedir } from 'node:os'
 import { join } from 'node:path'
+import { TextDecoder } from 'node:util'
 import { unquoted } from '../base/quantities.ts'
 
 const home = /^(~|\$HOME|\$\{HOME\})(?=$|[/\\])/
@@ -26,49 +26,63 @@ export function userPath(text: string): string {
   )
 }
 
-/**
- * How bytes that are not UTF-8 are decoded: `replace` turns them into U+FFFD, `latin1` decodes the
- * whole text as Latin-1, and `refuse` throws an error with the line number.
- */
-type InvalidBytes = 'replace' | 'latin1' | 'refuse'
-
 /** Reads a text file; see {@link decodeText}. */
-export function readTextFile(path: string, invalid: InvalidBytes = 'replace'): string {
-  return decodeText(readFileSync(userPath(path)), invalid)
+export function readTextFile(path: string): string {
+  return decodeText(readFileSync(userPath(path)))
 }
 
-/**
- * Decodes UTF-8 or UTF-16, with or without a byte order mark. Lines end with a line feed, and
- * no-break spaces become spaces, except in quotes and inside of words. Line numbers do not change.
- */
-export function decodeText(bytes: Uint8Array, invalid: InvalidBytes = 'replace'): string {
-  const text = decodeCharacters(bytes, invalid)
-    .replace(/\r\n?/g, '\n')
-    // Files that were concatenated have a byte order mark at the start of each part.
-    .replace(/(?<=^|\n)\ufeff+/g, '')
-  if (!/[\u00a0\u202f]/.test(text)) return text
-  return text.replace(quotedOrSpace, (found) => (/^["']/.test(found) ? found : ' '))
+/** Decodes a whole file with {@link UserTextDecoder}, and ends each line with a line feed. */
+export function decodeText(bytes: Uint8Array): string {
+  const decoder = new UserTextDecoder()
+  return (decoder.add(bytes) + decoder.end()).replace(/\r\n?/g, '\n')
 }
 
-const quotedString = /"[^"\\\n]*(?:\\.[^"\\\n]*)*"?|'[^'\n]*'/u
-const strayNonBreakingSpace = /(?<![\p{L}\d])[\u00a0\u202f]|[\u00a0\u202f](?![\p{L}\d])/u
-const quotedOrSpace = new RegExp(`${quotedString.source}|${strayNonBreakingSpace.source}`, 'gu')
+/** Bytes that are not text. The message has neither a path nor a part of the content. */
+export class UndecodableText extends Error {}
 
-function decodeCharacters(given: Uint8Array, invalid: InvalidBytes): string {
-  const bytes = Buffer.from(given.buffer, given.byteOffset, given.length)
-  const start = bytes.toString('hex', 0, 4)
-  if (/^(fffe0000|0000feff|..000000|000000..)/.test(start)) {
-    throw new Error('the text is in UTF-32, or is binary data; save it as UTF-8')
+const lineFeed = 0x0a
+const encodingsByMark: Record<string, string> = { fffe: 'utf-16le', feff: 'utf-16be' }
+
+/** Decodes UTF-8, or the UTF-16 that a byte order mark announces. Throws for any other bytes. */
+export class UserTextDecoder {
+  #decoder: TextDecoder | undefined
+  /** The first bytes, until they are enough for a byte order mark. */
+  #head: Buffer = Buffer.alloc(0)
+  #line = 1
+
+  /** Returns the characters that these bytes complete. */
+  add(chunk: Uint8Array): string {
+    const bytes = Buffer.concat([this.#head, chunk])
+    const isTooShort = this.#decoder === undefined && bytes.length < 2
+    this.#head = isTooShort ? bytes : Buffer.alloc(0)
+    let text = ''
+    // TextDecoder reports no position, so it gets one line at a time.
+    for (let start = 0; !isTooShort && start < bytes.length; ) {
+      const end = bytes.indexOf(lineFeed, start) + 1 || bytes.length
+      text += this.#decode(bytes.subarray(start, end), true)
+      start = end
+      if (bytes[end - 1] === lineFeed) this.#line++
+    }
+    return text
   }
-  // Without a byte order mark, assume that the first character is ASCII, and look for a zero byte.
-  const isBigEndian = /^(feff|00)/.test(start)
-  if (isBigEndian || /^(fffe|..00)/.test(start)) {
-    if (bytes.length % 2 === 1) throw new Error('the text is incomplete UTF-16; save it as UTF-8')
-    return (isBigEndian ? Buffer.from(bytes).swap16() : bytes).toString('utf16le')
+
+  /** Returns the last characters. Throws if the text ends within one. */
+  end(): string {
+    return this.#decode(this.#head, false)
   }
-  if (invalid === 'replace' || isUtf8(bytes)) return bytes.toString('utf8')
-  const text = bytes.toString('latin1')
-  if (invalid === 'latin1') return text
-  const line = text.split(/\r\n?|\n/).findIndex((one) => !isUtf8(Buffer.from(one, 'latin1'))) + 1
-  throw new Error(`line ${line} is not valid UTF-8; save the text as UTF-8`)
+
+  #decode(bytes: Buffer, stream: boolean): string {
+    this.#decoder ??= new TextDecoder(encodingsByMark[bytes.toString('hex', 0, 2)], { fatal: true })
+    let text: string
+    try {
+      text = this.#decoder.decode(bytes, { stream })
+    } catch (cause) {
+      const isUtf8 = this.#decoder.encoding === 'utf-8'
+      const problem = isUtf8 ? `line ${this.#line} is not valid UTF-8` : 'the UTF-16 is damaged'
+      throw new UndecodableText(`${problem}; save the text as UTF-8`, { cause })
+    }
+    if (!text.includes('\0')) return text
+    const causes = 'binary data, UTF-32, or UTF-16 without a byte order mark'
+    throw new UndecodableText(`the text has NUL characters, so it is ${causes}; save it as UTF-8`)
+  }
 }

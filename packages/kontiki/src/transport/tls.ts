@@ -23,7 +23,7 @@ import {
   TLSSocket,
   type TlsOptions,
 } from 'node:tls'
-import { readTextFile } from '../disk/index.ts'
+import { readTextFile, UndecodableText } from '../disk/index.ts'
 import { formatAddress, plainAddress } from './addresses.ts'
 import { certificateBlocks, serverAuth, systemAuthorities, trustedPem } from './authorities.ts'
 import { systemCode, TransportError } from './errors.ts'
@@ -373,6 +373,9 @@ function readPemFile(path: string): string {
     if (text === '') throw new Error('it is empty')
     return text
   } catch (error) {
+    if (error instanceof UndecodableText) {
+      throw certificateError(`${path} must be in the format PEM, not DER (${error.message})`)
+    }
     throw certificateError(
       `cannot read ${shownPath(path)} (${systemCode(error)}); kontiki certs creates such files`,
     )

@@ -22,7 +22,7 @@ import {
   ServerListError,
   serversMax,
 } from 'kontiki/internal/base/server-address.js'
-import { readTextFile, userPath } from 'kontiki/internal/disk'
+import { readTextFile, UndecodableText, userPath } from 'kontiki/internal/disk'
 import { tlsForSecrets } from 'kontiki/internal/transport'
 import { systemReason } from './errors.ts'
 
@@ -277,7 +277,8 @@ export function tlsFromSecret(file: string | undefined): TlsFiles | undefined {
     if (file !== undefined) text = readTextFile(file)
   } catch (error) {
     // The path is not shown: it may be a secret that was given by mistake.
-    const reason = (error as NodeJS.ErrnoException).code ?? 'it is not text'
+    const { code = 'its path is not valid', message } = error as NodeJS.ErrnoException
+    const reason = error instanceof UndecodableText ? message : code
     throw new Error(`cannot read the file with the secret (${reason})`)
   }
   return text === undefined ? undefined : tlsForSecrets(text)

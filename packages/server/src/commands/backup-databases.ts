@@ -11,7 +11,7 @@ import { diskFeature } from 'kontiki/internal/state-machine'
 import { complain, reasonFor } from '../cli/errors.ts'
 import { type DiskSection, diskSections } from './disk-sections.ts'
 
-const sqliteMagic = 'SQLite format 3\0'
+export const sqliteMagic = 'SQLite format 3\0'
 
 interface CheckSettings {
   /** The directory that is being restored, which needs room for each database anyway. */

@@ -1,75 +1,41 @@
-/** Reads a SQL script in the usual file encodings, piece by piece, and finds its statements. */
-import { isUtf8 } from 'node:buffer'
+/** Reads a SQL script piece by piece, and finds its statements. */
 import { type ScriptStatement, splitScript, tokensOf } from '@kontiki/sqlite/internal'
+import { UserTextDecoder } from 'kontiki/internal/disk'
+import { sqliteMagic } from './backup-databases.ts'
 
-/** Yields the statements of a script in UTF-8 or UTF-16, with or without a byte order mark. */
+/** Yields the statements of a script. Carriage returns stay, because a string can contain them. */
 export async function* readScript(input: AsyncIterable<Buffer>): AsyncGenerator<ScriptStatement> {
+  const decoder = new UserTextDecoder()
   const splitter = new StatementSplitter()
-  let lineEnd: RegExp | undefined
-  for await (const bytes of wholeLines(asUtf8(input))) {
-    // A lone carriage return ends a line only in a file without line feeds. Elsewhere it is data.
-    lineEnd ??= bytes.includes('\n') ? /\r*\n/ : /\r/
-    if (!isUtf8(bytes)) {
-      const lines = bytes.toString('latin1').split(lineEnd)
-      const line = splitter.nextLine + lines.findIndex((one) => !isUtf8(Buffer.from(one, 'latin1')))
-      throw new Error(`line ${line} is not valid UTF-8; save the script as UTF-8`)
+  let isFirstChunk = true
+  let unfinished = ''
+  for await (const chunk of input) {
+    if (isFirstChunk && chunk.toString('latin1', 0, sqliteMagic.length) === sqliteMagic) {
+      throw new Error('the input is a database file, not a script; load it with .import FILE')
     }
-    const lines = bytes.toString().split(lineEnd)
-    yield* splitter.add(lines.at(-1) === '' ? lines.slice(0, -1) : lines)
+    isFirstChunk = false
+    const lines = decoder.add(chunk).split('\n')
+    lines[0] = unfinished + lines[0]
+    unfinished = lines.pop() ?? ''
+    yield* splitter.add(lines)
   }
+  unfinished += decoder.end()
+  if (unfinished !== '') yield* splitter.add([unfinished])
   yield* splitter.end()
 }
 
-/** Converts UTF-16 to UTF-8. Without a byte order mark, the first character must be ASCII. */
-async function* asUtf8(input: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
-  let head = Buffer.alloc(0)
-  let convert: ((chunk?: Buffer) => Buffer) | undefined
-  for await (const chunk of input) {
-    if (convert !== undefined) yield convert(chunk)
-    else {
-      head = Buffer.concat([head, chunk])
-      if (head.length < 4) continue
-      convert = utf8ConverterFor(head)
-      yield convert(head)
-    }
-  }
-  yield convert?.() ?? head
+/** Throws for a no-break space outside quotes, which SQLite would read as part of a name. */
+export function checkSpaces(sql: string): void {
+  if (sql.startsWith('.') || !/[\u00a0\u202f]/.test(sql)) return
+  if (!tokensOf(sql).some(({ text }) => /^(?!['"`[]).*[\u00a0\u202f]/.test(text))) return
+  throw new Error('the SQL has a no-break space outside quotes; replace it with a plain space')
 }
 
-/** Returns a function that converts each chunk to UTF-8. A call without a chunk ends the input. */
-function utf8ConverterFor(head: Buffer): (chunk?: Buffer) => Buffer {
-  const start = head.toString('hex', 0, 4)
-  if (head.toString('latin1', 0, 16) === 'SQLite format 3\0') {
-    throw new Error('the input is a database file, not a script; load it with .import FILE')
-  }
-  if (/^(fffe0000|0000feff|..000000|000000..|1f8b|504b0304)/.test(start)) {
-    throw new Error('the input is UTF-32, compressed or binary; save the script as UTF-8')
-  }
-  if (!/^(feff|00|fffe|..00)/.test(start)) return (chunk) => chunk ?? Buffer.alloc(0)
-  const decoder = new TextDecoder(/^(feff|00)/.test(start) ? 'utf-16be' : 'utf-16le', {
-    fatal: true,
-  })
-  return (chunk) => {
-    try {
-      return Buffer.from(decoder.decode(chunk, { stream: chunk !== undefined }))
-    } catch (cause) {
-      throw new Error('the script is damaged or incomplete UTF-16; save it as UTF-8', { cause })
-    }
-  }
-}
-
-/** Regroups bytes so that each piece ends with a line feed, or with the input. */
-async function* wholeLines(input: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
-  let unfinished: Buffer[] = []
-  for await (const chunk of input) {
-    const end = chunk.lastIndexOf('\n') + 1
-    if (end > 0) {
-      yield Buffer.concat([...unfinished, chunk.subarray(0, end)])
-      unfinished = []
-    }
-    unfinished.push(chunk.subarray(end))
-  }
-  yield Buffer.concat(unfinished)
+/** Throws if a script with only CR at its line ends has a `--` comment, which ends only at LF. */
+function checkFirstLine(line: string): void {
+  if (!line.includes('--') || !line.trimEnd().includes('\r')) return
+  if (tokensOf(line.replaceAll('\r', '\n')).length === tokensOf(line).length) return
+  throw new Error('a -- comment hides SQL, because its line ends with CR alone; use LF or CR LF')
 }
 
 /** Beyond this length, an unfinished statement is parsed again only when its length has doubled. */
@@ -91,6 +57,7 @@ export class StatementSplitter {
   add(lines: readonly string[]): ScriptStatement[] {
     const found: ScriptStatement[] = []
     for (const line of lines) {
+      if (this.nextLine === 1) checkFirstLine(line)
       const mayBeCommand = line.trim().startsWith('.')
       if (mayBeCommand) this.#split(found)
       if (this.#pending === '') this.#pendingLine = this.nextLine
@@ -122,7 +89,7 @@ export class StatementSplitter {
   }
 
   #split(found: ScriptStatement[]): void {
-    const text = withPlainSpaces(this.#pending)
+    const text = this.#pending
     const { statements, rest } = splitScript(text)
     let [counted, end] = [0, 0]
     const lineAt = (position: number): number => {
@@ -148,16 +115,4 @@ function skipGap(text: string, from: number): number {
   for (statementGapPattern.lastIndex = from; statementGapPattern.test(text); )
     position = statementGapPattern.lastIndex
   return position
-}
-
-/** Replaces no-break spaces outside quotes, which SQLite would read as part of a name. */
-function withPlainSpaces(sql: string): string {
-  if (!/[\u00a0\u202f]/.test(sql)) return sql
-  let [plain, from] = ['', 0]
-  for (const { text, start, end } of tokensOf(sql)) {
-    if (/^['"`[]/.test(text)) continue
-    plain += sql.slice(from, start) + sql.slice(start, end).replace(/[\u00a0\u202f]/g, ' ')
-    from = end
-  }
-  return plain + sql.slice(from)
 }

@@ -41,7 +41,7 @@ import { isAccessControlOff } from './access.ts'
 import { exportDatabase } from './sql-export.ts'
 import { parseExport } from './sql-export-request.ts'
 import { type ListenFlags, serveLibsql } from './sql-listen.ts'
-import { readScript, StatementSplitter } from './sql-script.ts'
+import { checkSpaces, readScript, StatementSplitter } from './sql-script.ts'
 import { clientsFor } from './status.ts'
 
 interface SqlFlags extends ClusterFlags, Partial<ListenFlags> {
@@ -205,6 +205,7 @@ async function runScript(shell: Shell, text: string | undefined): Promise<void> 
       if (sql === '.quit') break
       if (hasLines) place = `line ${line}: `
       if (text !== undefined) checkTypedText(sql)
+      checkSpaces(sql)
       await execute(shell, sql).catch(async (error: unknown) => {
         if (recover === undefined) throw error
         await session.execute('ROLLBACK')
@@ -248,6 +249,7 @@ async function runPrompt(shell: Shell): Promise<void> {
       for (const { sql } of splitter.add([line])) {
         if (sql === '.quit') break lines
         checkTypedText(sql)
+        checkSpaces(sql)
         await execute(shell, sql, { signal: running.signal })
       }
     } catch (error) {

@@ -27,7 +27,7 @@ test.each(['utf8', 'utf16le'] as const)('a file in %s may have CRLF and comments
   const file = join(newFolder(), 'servers.txt')
   writeFileSync(file, '\ufeff# servers\r\na=h:1 # first\r\n# c=h:3\r\nb=h:2\r\n', encoding)
   expect(addressList(file)).toEqual(['a=h:1', 'b=h:2'])
-  writeFileSync(file, '# servers\ra=h:1\rb=https://h:2', encoding)
+  writeFileSync(file, '\ufeff# servers\ra=h:1\rb=https://h:2', encoding)
   expect(() => addressList(file)).toThrow('servers.txt:3: https://h:2: write host:port')
 })
 

@@ -327,7 +327,7 @@ test('a key in the wrong form, and a reversed chain, are reported as such', () =
     expect(load).toThrow('is encrypted with a passphrase')
   }
   writeFileSync(files.keyFile, key.export({ type: 'pkcs8', format: 'der' }))
-  expect(load).toThrow('must contain a private key in the format PEM')
+  expect(load).toThrow('must be in the format PEM, not DER')
   writeFileSync(files.keyFile, key.export({ type: 'sec1', format: 'pem' }))
   const chain = [files.certFile, files.caFile].map((path) => readFileSync(path, 'utf8'))
   writeFileSync(files.certFile, chain.join(''))
