@@ -230,6 +230,6 @@ test.each([
   // The snapshot of entry 5 has no keys, so this one has been deleted.
   ['PUT', 5, false],
 ])('a request %s of API version 2 in entry %i counts as a key: %s', async (method, index, has) => {
-  const wal = walOf(request(index, 2, { 2: method, 3: '/1/color' }))
+  const wal = walOf([2, message({ 2: 1, 3: index, 4: message({ 2: method, 3: '/1/color' }) })])
   expect((await open(wal)).hasV2Keys).toBe(has)
 })
