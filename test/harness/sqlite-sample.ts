@@ -33,7 +33,8 @@ export function contentOf(path: string): Record<string, unknown> {
     const content: Record<string, unknown> = {
       integrity: all('PRAGMA integrity_check'),
       version: all('PRAGMA user_version'),
-      schema: all('SELECT type, name, sql FROM sqlite_schema ORDER BY name'),
+      // A dump must end a last comment with a line feed, which an index then keeps.
+      schema: all('SELECT type, name, rtrim(sql, char(10)) FROM sqlite_schema ORDER BY name'),
     }
     if (all("SELECT 1 FROM sqlite_schema WHERE name = 'search'").length > 0) {
       content.found = all("SELECT rowid, body FROM search WHERE search MATCH 'later'")
