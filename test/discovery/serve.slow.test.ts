@@ -8,7 +8,7 @@ import { type Program, Workplace } from '../harness/running.ts'
 import { freePorts, waitFor } from '../harness/waiting.ts'
 import { readText } from '../tidy/tree.ts'
 
-const { environment } = parse(readText('deploy/compose.yaml')).services.kontiki
+const { environment } = parse(readText('deploy/compose.yaml'))['x-server']
 const manifest = parseAllDocuments(readText('deploy/kubernetes-discovery.yaml'))
 const [container] = manifest.at(-1)?.toJS().spec.template.spec.containers ?? []
 
