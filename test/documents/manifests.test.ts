@@ -129,8 +129,25 @@ test.each(['replaceVolume', 'backUpInServer'] as const)(
   },
 )
 
+test('each server in compose.yaml has its own named volume, and is known to the proxy', () => {
+  const { services, volumes } = parse(readText('deploy/compose.yaml'), { merge: true })
+  const { 'kontiki-sql': proxy, ...servers } = services
+  expect(Object.values(servers)).toMatchObject(
+    Object.keys(volumes).map((name) => ({ volumes: [`${name}:/var/lib/kontiki`] })),
+  )
+  const variables = readText('deploy/haproxy.cfg').match(/SQL_SERVER_\w/g) ?? []
+  expect(variables.map((name) => proxy.environment[name])).toEqual(
+    Object.keys(servers).map((name) => `${name}:8080`),
+  )
+})
+
+test("the guide shows the proxy's file as it is", () => {
+  const shown = /```haproxy\n(.*?)```/s.exec(readText('docs/guide/libsql.md'))?.[1]
+  expect(shown).toBe(readText('deploy/haproxy.cfg').replace(/^#.*\n/, ''))
+})
+
 test('compose.yaml requires a secret, and its unexpanded variable is not one', () => {
-  const { KONTIKI_SECRET } = parse(readText('deploy/compose.yaml')).services.kontiki.environment
+  const { KONTIKI_SECRET } = parse(readText('deploy/compose.yaml'))['x-server'].environment
   expect(KONTIKI_SECRET).toContain('KONTIKI_SECRET:?')
   expect(() => tlsForSecrets(KONTIKI_SECRET)).toThrow('at least 32 characters')
 })

@@ -18,7 +18,7 @@ import type { ServerLog } from './log.ts'
 import { bindHostOf } from './ports.ts'
 import { databaseName, type ServeSettings } from './settings.ts'
 import type { Shutdown } from './shutdown.ts'
-import { withReadinessProbe } from './sql-readiness.ts'
+import { closeWithNotice, withReadinessProbe } from './sql-readiness.ts'
 
 /** How long a request waits for the activation of the database, as after the last restart. */
 const activationWaitMs = 3000
@@ -63,16 +63,17 @@ export function prepareDatabase(settings: ServeSettings): PreparedDatabase {
     const handler = handlerWithAccessCheck(db, ofHandler, requireToken(hasToken))
     const whenActive = refuseUntilActive(handler, hasToken, member, db)
     const problem = (): string | null => whyUnhealthy(member.server.status())
-    const port = await openLibsqlPort(withReadinessProbe(whenActive, problem), {
+    const ofPort = {
       listen: { ...sqlListen, host: bindHostOf(sqlListen.host) },
       certificate,
       slots: member.connectionSlots,
       hasToken,
       warn,
-    })
+    }
+    const port = await openLibsqlPort(withReadinessProbe(whenActive, problem), ofPort)
     reportRefusedTokens(member, port.refusedTokens)
     beforeStop(async () => {
-      await port.close(drainTimeoutMs)
+      await closeWithNotice(port, ofPort, drainTimeoutMs)
       // Release the write lock, so that the other servers need not wait until it expires.
       await closeSteps.get(db)?.()
     })

@@ -39,6 +39,8 @@ export interface PortSettings {
 
 export interface LibsqlPort {
   readonly url: string
+  /** The address and the port that are bound. */
+  readonly address: HostAndPort
   readonly refusedTokens: RefusedTokens
   /** Closes the port, and waits up to `graceMs` until the running requests are answered. */
   close(graceMs: number): Promise<void>
@@ -93,6 +95,7 @@ export async function openLibsqlPort(
   const stopWatching = certificate?.watchExpiry()
   return {
     url: `${certificate ? 'https' : 'http'}://${formatAddress(host, server.port)}`,
+    address: { host, port: server.port },
     refusedTokens,
     close: (graceMs) => {
       stopWatching?.()
