@@ -115,11 +115,16 @@ export class PeerLink {
     if (connection === null || this.#identity === null) return
     const objection = this.#owner.objection(this.#identity)
     if (objection === null) return
+    // The peer has probably finished its bootstrap since its welcome, so ask it again.
+    if (this.#identity.standing === 'founding') {
+      this.renew()
+      return
+    }
     connection.abandon(...objection)
     this.#state = 'refused'
   }
 
-  /** Reconnects, because this server's identity has changed since its last hello. */
+  /** Reconnects, because an identity has changed since the last hello. */
   renew(): void {
     if (this.#connection === null) return
     this.#attempts = 0
