@@ -65,6 +65,9 @@ const shortRoundMs: Milliseconds = 1000
 /** The least time without a leader's entries that is no ordinary delay. Calls can wait as long. */
 const graceMinMs: Milliseconds = 2000
 
+/** A leader closes a gap of at most this many entries at once, however old the gap is. */
+const smallGapEntriesMax = 100
+
 /** Returns how long a member may be without a leader, or without its entries, and stay healthy. */
 export function leaderGraceMs(electionTimeoutMaxMs: Milliseconds): Milliseconds {
   return Math.max(graceMinMs, 2 * electionTimeoutMaxMs)
@@ -88,6 +91,8 @@ export class Currency {
   #round: Round | null = null
   /** When a leader's request last continued this member's log. */
   #matchedAt: Milliseconds = Number.NEGATIVE_INFINITY
+  /** When a request has first shown the current gap; null if there is none. */
+  #gapSeenAt: Milliseconds | null = null
 
   constructor(parts: CurrencyParts) {
     const { state, lacksState } = parts
@@ -185,8 +190,13 @@ export class Currency {
     const now = this.#parts.now()
     if (prevLogIndex < log.baseIndex || log.matches(prevLogIndex, prevLogTerm)) {
       this.#matchedAt = now
+      this.#gapSeenAt = null
+      return false
     }
-    return now - this.#matchedAt > leaderGraceMs(options.electionTimeoutMaxMs)
+    this.#gapSeenAt ??= now
+    const isSmall = prevLogIndex - log.lastIndex <= smallGapEntriesMax
+    const since = isSmall ? this.#gapSeenAt : this.#matchedAt
+    return now - since > leaderGraceMs(options.electionTimeoutMaxMs)
   }
 
   #fallBehind(): void {

@@ -87,6 +87,20 @@ test('a gap that lasts shows that the member needs a copy, and pings do not hide
   expect(currency.problem).toContain('it has applied 1 of 500 entries')
 })
 
+test.each([
+  [2, 'current'],
+  [400, 'behind'],
+])('after a long time without a leader, a gap up to entry %i leaves it %s', (index, expected) => {
+  const { currency, time, hear } = followerAlone()
+  hear(1)
+  time.ms += 2500
+  hear(index, index)
+  expect(currency.copy).toBe(expected)
+  time.ms += 2500
+  hear(index, index)
+  expect(currency.copy).toBe('behind')
+})
+
 test("a new leader's low commit index is not enough, and an old leader's does not count", () => {
   const { currency, term, hear, apply } = followerAlone()
   hear(1, 1, term - 1)
