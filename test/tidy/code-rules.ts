@@ -108,6 +108,8 @@ const bannedWherePure = new Set([...bannedOverPorts, 'Promise'])
  * ports. Only programs print.
  */
 export function bannedViolations(code: Code): Violation[] {
+  // This file replaces the clock and the randomness of the platform by those of a log entry.
+  if (code.path === 'packages/kontiki/src/base/entry-time.ts') return []
   const folder = folderOf(code.path)
   const kind = kindOf(folder)
   const isPure = kind === 'synchronous'

@@ -4,6 +4,7 @@
  * the program that replays it.
  */
 
+import { withDateClass } from '../base/entry-time.ts'
 import type { Steps } from '../base/steps.ts'
 import { quoted, warnOnce } from '../settings/index.ts'
 import {
@@ -17,7 +18,6 @@ import {
   textOf,
 } from '../state-machine/index.ts'
 import type { AnyDefinition } from './machine-definition.ts'
-import { withShiftedDate } from './other-date.ts'
 import {
   areDifferent,
   checkEncodable,
@@ -33,6 +33,9 @@ import { findNewField, type Upgrade, upgradeState } from './state-upgrade.ts'
  * and results with more types than JSON has.
  */
 export const format2Feature = 'defineMachine format 2'
+
+/** Shifts the clock in a migration's second dry run. It changes every field of a date. */
+const dateShiftMs = 400 * 86_400_000 + 3_661_001
 
 /** The initial state of the active version, as snapshots store it. */
 export interface Baseline {
@@ -95,7 +98,9 @@ export class StateVersions {
       yield* checkEncodable(first, this.#definition)
       if (source.isSmall) {
         const copy = yield* source.copy()
-        const second = withShiftedDate(() => upgradeState(copy, upgrade))
+        const { now } = Date
+        const shifted = (): number => now() + dateShiftMs
+        const second = withDateClass(shifted, () => upgradeState(copy, upgrade))
         if (areDifferent(first, second, this.#definition))
           this.#nondeterministicVersions.add(activation.version)
       }

@@ -1,6 +1,8 @@
 /** Procedures: functions of the program that read and write in one transaction, on every server. */
+import { withEntryTime } from 'kontiki/internal/base/entry-time.js'
 import { isLocalFailure } from 'kontiki/internal/state-machine'
 import { deterministicError, SqlError } from './errors.ts'
+import type { Entry } from './functions.ts'
 import { type GivenParams, type PackedTable, type Row, type RunResult, resultOf } from './values.ts'
 
 /** The database inside a procedure. Its methods are synchronous. */
@@ -40,6 +42,11 @@ export function activeProcedure(
   if (active !== undefined) return versions[active] as Procedure
   const which = version === null ? name : `${name} in version ${version}`
   throw new SqlError('NOT_ACTIVE', `not all members have the procedure ${which}`)
+}
+
+/** Returns a procedure in which `Date` and `Math.random` give the values of a log entry. */
+export function atEntry(procedure: Procedure, entry: Entry): Procedure {
+  return (...given) => withEntryTime(entry, procedure, () => procedure(...given))
 }
 
 /** Errors whose messages can differ between versions of Node, so a result must not contain them. */

@@ -14,6 +14,9 @@ import {
 /** The most unbounded statements to try. It is low, because each one restarts the procedure. */
 const unboundedStatementsMax = 10
 
+/** Too much work, and two runs that differ. Any other failure is reported by the entry. */
+const refusals = ['TOO_MUCH_WORK', 'PROCEDURE_FAILED']
+
 export class CallTrials {
   readonly #host: TrialHost
   readonly #trials: Trials
@@ -31,9 +34,8 @@ export class CallTrials {
     const end = await running
       .catch(() => null)
       .finally(() => this.#runningTrials.delete(request.ticket))
-    // Only a timeout fails the trial. Any other failure is reported when the entry is applied.
     if (end === beganTooLate) return end
-    return end === null || (end[0] === 'fatal' && end[1] !== 'TOO_MUCH_WORK') ? ['passed'] : end
+    return end === null || (end[0] === 'fatal' && !refusals.includes(end[1])) ? ['passed'] : end
   }
 
   async #run(request: CallRequest): Promise<TrialEnd> {

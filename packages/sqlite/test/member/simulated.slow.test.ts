@@ -1,4 +1,5 @@
 /** `openCluster` with a database. */
+import { randomUUID } from 'node:crypto'
 import { openCluster } from '@kontiki/testing'
 import { beforeAll, expect, test } from 'vitest'
 import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
@@ -41,8 +42,50 @@ test('the first large write of a new cluster works while a member is down', asyn
   expect(await cluster.db.all('SELECT n FROM t')).toEqual([{ n: 3e6 }])
 })
 
+/** Returns numbers that differ between members, but not between the two runs of a trial. */
+function differingAfterTrial(): () => number {
+  let calls = 0
+  return () => (new Error().stack?.includes('procedure-trial') ? 0 : calls++)
+}
+
+test('a procedure whose two runs differ is refused, unlike one that changes its values', async () => {
+  const insert = 'INSERT INTO t (n) VALUES (?) RETURNING n'
+  const add = (tx: Transaction): void => void tx.run(insert, [randomUUID()])
+  const change = (tx: Transaction, blobs: Uint8Array[]): unknown => {
+    const row = tx.get<{ n: Uint8Array }>(insert, [blobs.pop() ?? null])
+    return [row?.n.reverse()[0], tx.get('SELECT random() AS r'), Math.random()]
+  }
+  const procedures = { add: { 1: add }, change: { 1: change } }
+  await using cluster = openCluster(3, { database: { migrations, procedures } })
+  for (const _ of [1, 2]) {
+    await expect(cluster.db.call('add')).rejects.toMatchObject({
+      code: 'PROCEDURE_FAILED',
+      outcome: 'notApplied',
+      message: expect.stringContaining('as arguments'),
+    })
+  }
+  expect(await cluster.db.all('SELECT n FROM t')).toEqual([])
+  expect(await cluster.db.call('change', [[Uint8Array.of(1, 2)]])).toContain(2)
+  await cluster.settle()
+})
+
 test('a procedure that is not deterministic is found', async () => {
-  await expect(run(1, Math.random)).rejects.toMatchObject({ name: 'ClusterError' })
+  await expect(run(1, differingAfterTrial())).rejects.toMatchObject({ name: 'ClusterError' })
+})
+
+test("the time and the random numbers of a procedure are its entry's", async () => {
+  const add = (tx: Transaction): unknown =>
+    tx.get("INSERT INTO t (n, r) VALUES (?, ?) RETURNING n, r, at || 'Z' AS at", [
+      Math.random(),
+      `${new Date().toISOString()} ${Date.now()}`,
+    ])
+  const database = { migrations, procedures: { add: { 1: add } } }
+  await using cluster = openCluster(3, { database })
+  const call = () => cluster.db.call('add') as Promise<{ n: number; r: string; at: string }>
+  const [first, second] = [await call(), await call()]
+  await cluster.settle()
+  expect(first.n).not.toBe(second.n)
+  expect(first.r).toBe(`${new Date(first.at).toISOString()} ${Date.parse(first.at)}`)
 })
 
 /** Returns the transfers, and how often a callback ran. */
@@ -116,8 +159,8 @@ test('a store with a database runs locks and transactions, twice alike', async (
 })
 
 test('a procedure in a store that is not deterministic is found', async () => {
-  const add = (tx: Transaction): void =>
-    void tx.run('INSERT INTO t (n) VALUES (?)', [Math.random()])
+  const next = differingAfterTrial()
+  const add = (tx: Transaction): void => void tx.run('INSERT INTO t (n) VALUES (?)', [next()])
   const machines = { db: defineDatabase({ migrations, procedures: { add: { 1: add } } }) }
   await using cluster = openCluster(3, { store: true, machines })
   await cluster.connect('ada').machines.db.call('add')

@@ -1,0 +1,86 @@
+/**
+ * Gives a command or procedure the time and the random numbers of its log entry, also through
+ * `Date` and `Math.random`. Every member and every replay then gets the same values.
+ */
+import { Random } from './random.ts'
+
+/** The values of a log entry. */
+export interface EntryValues {
+  readonly index: number
+  readonly dateMs: number
+  readonly seed: Uint8Array
+}
+
+/** The time advances by 1 ms after this many reads, so that a loop that waits for it can end. */
+const readsPerMs = 100_000
+
+/** Matches `new Date()`, `Date()` and a minifier's `new Date`. */
+const currentDatePattern = /\bDate\s*\(\s*\)|\bnew\s+Date\b(?!\s*\()/
+
+const createsCurrentDate = new WeakMap<object, boolean>()
+
+/**
+ * Runs `action`, which calls the program's function `code`, with the values of an entry.
+ *
+ * Only a replacement of the class `Date` can change the result of `new Date()`. But libraries that
+ * copy or compare values depend on the identity of that class. So it is replaced only if `code`
+ * itself has such a call, and not for a call in another function.
+ */
+export function withEntryTime<Result>(
+  { index, dateMs, seed }: EntryValues,
+  code: object,
+  action: () => Result,
+): Result {
+  const [clock, outerNow, outerRandom] = [Date, Date.now, Math.random]
+  let [isOver, reads] = [false, 0]
+  let numbers: Random | undefined
+  // Both call the outer function, for the clock watch, and for code that keeps a reference to them.
+  const now = (): number => {
+    const outer = outerNow.call(clock)
+    return isOver ? outer : dateMs + Math.floor(reads++ / readsPerMs)
+  }
+  const random = (): number => {
+    const outer = outerRandom()
+    if (isOver) return outer
+    // The sequence is separate from that of `context.random`, and has 53 bits, as ids need.
+    numbers ??= new Random(`Math.random ${index} ${seed.join()}`)
+    return (numbers.uint32() * 2 ** 21 + (numbers.uint32() >>> 11)) / 2 ** 53
+  }
+  Reflect.set(clock, 'now', now)
+  Reflect.set(Math, 'random', random)
+  try {
+    return needsDateClass(code) ? withDateClass(now, action) : action()
+  } finally {
+    isOver = true
+    Reflect.set(clock, 'now', outerNow)
+    Reflect.set(Math, 'random', outerRandom)
+  }
+}
+
+function needsDateClass(code: object): boolean {
+  const needs = createsCurrentDate.get(code) ?? currentDatePattern.test(String(code))
+  createsCurrentDate.set(code, needs)
+  return needs
+}
+
+/** Calls a synchronous function while the global `Date` takes the current time from `time`. */
+export function withDateClass<Result>(time: () => number, action: () => Result): Result {
+  const real = Date
+  const { constructor: usual } = real.prototype
+  // Use `time` only while the proxy is the global `Date`, because code may keep a reference to it.
+  const now = (): number => (Date === other ? time() : real.now())
+  const other: DateConstructor = new Proxy(real, {
+    get: (_, key) => (key === 'now' ? now : Reflect.get(real, key)),
+    apply: () => new real(now()).toString(),
+    construct: (_, given, kind) =>
+      Reflect.construct(real, given.length ? given : [now()], kind === other ? real : kind),
+  })
+  Reflect.set(globalThis, 'Date', other)
+  Reflect.set(real.prototype, 'constructor', other)
+  try {
+    return action()
+  } finally {
+    Reflect.set(globalThis, 'Date', real)
+    Reflect.set(real.prototype, 'constructor', usual)
+  }
+}
