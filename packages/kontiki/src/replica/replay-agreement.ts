@@ -33,6 +33,29 @@ export class ReplayAgreement {
     return votersOf(this.#state.configuration).length > 1
   }
 
+  get isSoleVoter(): boolean {
+    return !this.isPossible && votersOf(this.#state.configuration).includes(this.#state.id)
+  }
+
+  /**
+   * Returns the voters whose binding records rule out a majority for this server's state of one
+   * state machine; none if a majority may have that state. One voter never outvotes another.
+   */
+  votersAgainst(index: LogIndex, key: number): ServerId[] {
+    const { id, configuration } = this.#state
+    const all = this.reports.get(index)
+    const own = all?.get(id)?.states.get(key)
+    if (own === undefined) return []
+    const voters = votersOf(configuration)
+    const against = voters.filter((voter) => {
+      const record = all?.get(voter)
+      return record?.isBinding === true && (record.states.get(key) ?? own) !== own
+    })
+    if (against.length === 1 && voters.includes(id)) return []
+    const rest = new Set(voters.filter((voter) => !against.includes(voter)))
+    return hasQuorum(configuration, rest) ? [] : against
+  }
+
   /**
    * Adds a server's record. Returns this server's record if a majority now agrees on it, and
    * `outvoted` if too many voters differ for that. A mere minority may run a changed program.

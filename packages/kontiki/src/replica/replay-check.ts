@@ -13,9 +13,15 @@ export class ReplayChanged extends LocalFailure {
   override readonly name: string = 'ReplayChanged'
 }
 
+/** The usual ways in which a program with unchanged rules computes another state. */
+export const nondeterminism: string =
+  'is not deterministic (a command may use crypto, the environment, or a helper that calls ' +
+  'new Date(), or a query may change the state)'
+
 const remedyAfterStop =
   'the data is intact, so start the previous program, and give the new rule a new command or ' +
-  'version; to serve the changed state instead, set snapshots.acceptChangedReplay to true'
+  'version; to serve the changed state instead, set snapshots.acceptChangedReplay to true; in ' +
+  'development, you can also delete the data directory'
 
 const remedyAfterWarning =
   'the next snapshot makes the change final; if it is a mistake, correct the program, or roll it ' +
@@ -28,24 +34,25 @@ const noteOfAcceptance =
 /** Decides whether a changed replay stops the server or causes a warning. */
 export class ReplayCheck {
   readonly runtime: number
-  readonly #acceptsChanges: boolean | undefined
+  /** The setting `acceptChangedReplay`. */
+  readonly acceptsChanges: boolean | undefined
 
-  /** `acceptsChanges` is the setting `acceptChangedReplay`. */
   constructor(runner: Runner, acceptsChanges: boolean | undefined) {
     const [watch] = runner.programMachines().flatMap(([, machine]) => machine.clockWatch ?? [])
     this.runtime = watch?.runtimeId() ?? 0
-    this.#acceptsChanges = acceptsChanges
+    this.acceptsChanges = acceptsChanges
   }
 
   /** Whether a replay that differs from this record can stop the server. */
-  canStop({ isAgreed, states, runtime }: ReplayRecord): boolean {
-    if (this.#acceptsChanges !== undefined) return !this.#acceptsChanges
-    return isAgreed && states.size > 0 && runtime === this.runtime
+  canStop({ isAgreed, isBinding, states, runtime }: ReplayRecord): boolean {
+    if (this.acceptsChanges !== undefined) return !this.acceptsChanges
+    return isAgreed && (isBinding || (states.size > 0 && runtime === this.runtime))
   }
 
   /** Whether the verdict on one of these records depends on the commands' use of the clock. */
   needsClockWatch(records: readonly ReplayRecord[]): boolean {
-    return this.#acceptsChanges === undefined && records.some((record) => this.canStop(record))
+    if (this.acceptsChanges !== undefined) return false
+    return records.some((record) => !record.isBinding && this.canStop(record))
   }
 
   /**
@@ -73,12 +80,15 @@ export class ReplayCheck {
       `the commands through entry ${before.index} give ${difference} than before the restart: ` +
       this.#likelyCause(before, changed) +
       (certain.length > 0 ? '' : `, unless only its ${harmless} a new format`)
-    // Members can agree on a rounded time, which not even the previous program would reproduce.
-    const isChangedRule = certain.some(({ hasReadClock }) => !hasReadClock)
-    if (this.canStop(before) && (isChangedRule || this.#acceptsChanges === false)) {
+    // Without a digest of the state, its results are the only evidence. Members of an earlier
+    // release can have agreed on a time, which not even the previous program would reproduce.
+    const isChange = before.isBinding
+      ? certain.length > 0 || changed.length === 0
+      : certain.some(({ hasReadClock }) => !hasReadClock)
+    if (this.canStop(before) && (isChange || this.acceptsChanges === false)) {
       throw new ReplayChanged(`${problem}; ${remedyAfterStop}`)
     }
-    return `${problem}; ${this.#acceptsChanges ? noteOfAcceptance : remedyAfterWarning}`
+    return `${problem}; ${this.acceptsChanges ? noteOfAcceptance : remedyAfterWarning}`
   }
 
   #likelyCause({ runtime }: ReplayRecord, changed: readonly MachineDigest[]): string {
@@ -86,7 +96,7 @@ export class ReplayCheck {
     if (changed.length > 0 && changed.every(({ hasReadClock }) => hasReadClock)) {
       return `a command reads the clock or Math.random(), so replays differ; otherwise ${rule}`
     }
-    const program = `${rule}, or is not deterministic (it may read the clock)`
+    const program = `${rule}, or ${nondeterminism}`
     if (runtime === this.runtime) return program
     return (
       `the runtime ${runtime === null ? 'may have' : 'has'} changed (the version of Node.js, the ` +

@@ -1,12 +1,14 @@
 /**
  * Keeps a server's two replay records: the latest one, and the latest one on which the members have
- * agreed. After a restart, it checks the replay against them before it makes new ones.
+ * agreed. After a restart, it checks the replay against them before it makes new ones. It stops the
+ * server if the records of the other voters show that no majority has its state.
  *
  * All servers make a record at the first command of each period of the cluster's time, so that they
  * choose the same entries under load. The last command before a pause gets a record by a timer, or
  * when another server reports one for it.
  */
 import { bytesEqual } from '../base/bytes.ts'
+import { KontikiError } from '../base/errors.ts'
 import {
   type Entry,
   type InstallSnapshotRequest,
@@ -19,7 +21,7 @@ import {
 } from '../raft/index.ts'
 import type { Outcome, SessionMachine } from '../state-machine/index.ts'
 import { ReplayAgreement } from './replay-agreement.ts'
-import type { ReplayCheck } from './replay-check.ts'
+import { nondeterminism, type ReplayCheck } from './replay-check.ts'
 import type { MachineDigest } from './replay-digests.ts'
 import {
   decodeRecords,
@@ -45,6 +47,7 @@ interface RecorderParts {
   readonly isReadable: () => boolean
   readonly send: (to: ServerId, record: ReplayRecord) => void
   readonly warn: (code: 'REPLAY_CHANGED' | 'DIVERGED', text: string) => void
+  readonly stop: (error: Error) => void
   readonly check: ReplayCheck
 }
 
@@ -71,20 +74,28 @@ export class ReplayRecorder {
   /** How long the last two records took. One long time may be only a pause of the process. */
   #hashingMs: [number, number] = [0, 0]
   #periodRecordedAt = Number.NEGATIVE_INFINITY
-  /** The latest digests of a store's state machines, which no other check compares. */
-  #additional: readonly MachineDigest[] = []
+  /** The latest digests that are equal for equal states, unlike those of snapshots. */
+  #exactDigests: readonly MachineDigest[] = []
+  /** Whether new records are binding, unless the setting accepts changes. */
+  #isBinding: boolean
   readonly #warnedCodes = new Set<string>()
 
   constructor(parts: RecorderParts) {
     this.#parts = parts
     this.#replayCheck = parts.check
     this.#agreement = new ReplayAgreement(parts.state, (key, difference) => {
-      const name = this.#additional.find((one) => one.key === key)?.name
+      // `StateComparison` warns about the main state machine, which has no name.
+      const name = this.#exactDigests.find((one) => one.key === key)?.name
       if (name) this.#warnOnce('DIVERGED', `the states of ${name} ${difference}`)
     })
     this.#stored = parts.storage.stored
     const { lastIndex } = parts.state.log
-    this.#keepUnchecked(decodeRecords(this.#stored).filter(({ index }) => index <= lastIndex))
+    const records = decodeRecords(this.#stored)
+    this.#isBinding = records.at(-1)?.isBinding ?? true
+    // Releases up to 0.10.0 did not count a sole voter as a majority.
+    const agreement = this.#agreement.isSoleVoter && { isAgreed: true }
+    const reachable = records.filter(({ index }) => index <= lastIndex)
+    this.#keepUnchecked(reachable.map((record) => ({ ...record, ...agreement })))
   }
 
   /** Whether the replay has yet to pass a stored record. The server is not ready until then. */
@@ -240,7 +251,7 @@ export class ReplayRecorder {
   }
 
   /** Makes the record of the last change the latest one. */
-  #adopt(digests: readonly (MachineDigest | null)[], isAgreed: boolean): void {
+  #adopt(digests: readonly (MachineDigest | null)[], wasAgreed: boolean): void {
     const known = digests.filter((one) => one !== null).slice(0, recordedStatesMax)
     const bytes = known.reduce((sum, one) => sum + (one.bytes || 0), 0)
     const seconds = [
@@ -249,10 +260,13 @@ export class ReplayRecorder {
     ]
     this.#periodSeconds = 2 ** Math.ceil(Math.log2(Math.max(1, ...seconds)))
     this.#ticksSinceRecord = 0
-    this.#additional = known.filter(({ name, isOfSnapshot }) => name !== '' && !isOfSnapshot)
+    this.#exactDigests = known.filter(({ isOfSnapshot }) => !isOfSnapshot)
     const { index, term, results } = this.#change
     const states = new Map(known.map(({ key, digest }) => [key, digest]))
-    this.#latest = { index, term, results, states, isAgreed, runtime: this.#replayCheck.runtime }
+    const { runtime, acceptsChanges } = this.#replayCheck
+    const isAgreed = wasAgreed || this.#agreement.isSoleVoter
+    const isBinding = (this.#isBinding || isAgreed) && acceptsChanges !== true
+    this.#latest = { index, term, results, states, isAgreed, isBinding, runtime }
     if (isAgreed) this.#agree(this.#latest)
     this.#report(this.#latest)
     this.#count(this.#latest, this.#parts.state.id)
@@ -265,16 +279,27 @@ export class ReplayRecorder {
 
   #count(record: ReplayRecord, from: ServerId): void {
     const verdict = this.#agreement.add(record, from)
-    if (verdict === null) return
-    if (verdict !== 'outvoted') this.#agree(verdict)
-    else if ((this.#agreed?.index ?? 0) > this.#agreement.provenIndex) {
+    if (verdict === 'outvoted') this.#onOutvoted(record.index)
+    else if (verdict !== null) this.#agree(verdict)
+  }
+
+  #onOutvoted(index: LogIndex): void {
+    if ((this.#agreed?.index ?? 0) > this.#agreement.provenIndex) {
       this.#agreed = null
       this.#latest &&= { ...this.#latest, isAgreed: false }
       this.#store()
     }
+    if (this.#replayCheck.acceptsChanges === true) return
+    for (const { name, key } of this.#exactDigests) {
+      const against = this.#agreement.votersAgainst(index, key)
+      if (against.length === 0) continue
+      this.#parts.stop(differentStateError(this.#parts.state.id, name, index, against))
+      return
+    }
   }
 
   #agree(record: ReplayRecord): void {
+    this.#isBinding = true
     if (this.#latest?.index === record.index) this.#latest = record
     // A state that has outgrown its digest leaves the last record that can stop a changed replay.
     const snapshotIndex = this.#parts.state.snapshot?.lastIndex ?? 0
@@ -294,4 +319,22 @@ export class ReplayRecorder {
     this.#stored = bytes
     storage.store(bytes)
   }
+}
+
+/** It is no `DivergenceError`, whose repair discards files: all members may get this error. */
+function differentStateError(
+  id: ServerId,
+  machine: string,
+  index: LogIndex,
+  others: readonly ServerId[],
+): Error {
+  return new KontikiError(
+    'DIVERGED',
+    'unknown',
+    `server ${id} has stopped, because its state${machine && ` of ${machine}`} after entry ` +
+      `${index} differs from that of ${others.join(', ')}: the members run different rules, or the ` +
+      `program ${nondeterminism}; the data is kept, so correct the program ` +
+      'and start it; if this error recurs, see "States that differ" in ' +
+      'docs/operations/troubleshooting.md',
+  )
 }

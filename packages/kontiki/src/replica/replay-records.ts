@@ -13,8 +13,14 @@ export interface ReplayRecord {
   readonly results: number
   /** The digests of the states. A key identifies a state machine, and how its digest is made. */
   readonly states: ReadonlyMap<number, number>
-  /** Whether a majority of several voters has reported the same digests. */
+  /** Whether a majority of the voters has had the same digests. */
   readonly isAgreed: boolean
+  /**
+   * Whether a difference from this record counts, whatever its cause. False for a state that may
+   * differ without a new mistake: one of release 0.10.0 or earlier, in which commands read the real
+   * clock, or one of an accepted change. It becomes true when the members agree again.
+   */
+  readonly isBinding: boolean
   /** The `runtimeId` of the process that made the record; null in a record of release 0.5.0. */
   readonly runtime: number | null
 }
@@ -27,11 +33,15 @@ const version = 1
 /** The runtime is stored like a digest, under a key that no state has. Release 0.5.0 ignores it. */
 const runtimeKey = 2 ** 32
 
+/** A pair with this key marks a binding record. Releases up to 0.10.0 ignore it. */
+const bindingKey = runtimeKey + 1
+
 export function encodeRecords(records: readonly ReplayRecord[]): Uint8Array {
   const writer = new ByteWriter().byte(version)
-  for (const { index, term, results, states, isAgreed, runtime } of records) {
+  for (const { index, term, results, states, isAgreed, isBinding, runtime } of records) {
     const pairs = new Map(states)
     if (runtime !== null) pairs.set(runtimeKey, runtime)
+    if (isBinding) pairs.set(bindingKey, 1)
     writer.number(index).number(term).number(results).byte(Number(isAgreed)).byte(pairs.size)
     for (const [key, digest] of pairs) writer.number(key).number(digest)
   }
@@ -49,7 +59,8 @@ export function decodeRecords(bytes: Uint8Array): ReplayRecord[] {
     const states = new Map(Array.from({ length }, () => [reader.number(), reader.number()]))
     const runtime = states.get(runtimeKey) ?? null
     states.delete(runtimeKey)
-    records.push({ index, term, results, states, isAgreed, runtime })
+    const isBinding = states.delete(bindingKey)
+    records.push({ index, term, results, states, isAgreed, isBinding, runtime })
   }
   return reader.hasFailed ? [] : records
 }

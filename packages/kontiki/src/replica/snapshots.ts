@@ -278,9 +278,9 @@ export interface SnapshotOptions {
   readonly logEntriesMax: number
   /**
    * What a member does if its program computes another state from the log than before the restart:
-   * with true it warns, and with false it stops with `REPLAY_CHANGED`. By default it stops only if
-   * the change is certain and the members had agreed on the state. With false, a new format of
-   * your own snapshot stops the member too.
+   * by default it stops with `REPLAY_CHANGED`. With true it serves the changed state and warns,
+   * even if other members have a different state, so set that for one start only. With false, a
+   * new format of your own snapshot stops the member too.
    */
   readonly acceptChangedReplay?: boolean | undefined
 }

@@ -28,6 +28,7 @@ const storing =
   (note: () => unknown): Rule =>
   (state, amount) =>
     plain(Object.assign(state, { note: note() }), amount)
+/** `new Date()` in a helper gives the real time. */
 const storesDay = storing(() => new Date().toDateString())
 const storesVersion = storing(() => process.versions.v8)
 const storesCycle = (isSorted: boolean) =>
@@ -38,20 +39,20 @@ const storesCycle = (isSorted: boolean) =>
     return isSorted ? { team, user } : { user, team }
   })
 
-/** What changes at the restart, besides the program. */
-const surroundings: Record<string, () => void> = {
+/** What changes at the restart, besides the program. Each returns the function that undoes it. */
+const surroundings: Record<string, () => () => void> = {
   'a state with the day'() {
     vi.useFakeTimers({
       toFake: ['Date'],
       now: Date.now() + 2 * 86_400_000,
       shouldAdvanceTime: true,
     })
-    onTestFinished(() => void vi.useRealTimers())
+    return () => void vi.useRealTimers()
   },
   'a state that depends on the runtime'() {
     const { v8 } = process.versions
     Object.defineProperty(process.versions, 'v8', { value: '99.1' })
-    onTestFinished(() => void Object.defineProperty(process.versions, 'v8', { value: v8 }))
+    return () => void Object.defineProperty(process.versions, 'v8', { value: v8 })
   },
 }
 
@@ -77,13 +78,10 @@ const programs = {
 
 /** What a cluster of one member does, and a cluster of three. It is the same in each place. */
 const table = [
-  ['a changed rule', 'warns', 'stops'],
+  ['a changed rule', 'stops', 'stops'],
   ['a lazy snapshot', 'serves', 'serves'],
   ['results with the time', 'serves', 'serves'],
-  ['a state with the time', 'warns', 'warns'],
-  ['a state with the day', 'warns', 'warns'],
-  ['a state that depends on the runtime', 'warns', 'warns'],
-  ['a changed rule with a fixed date', 'warns', 'stops'],
+  ['a changed rule with a fixed date', 'stops', 'stops'],
   ['a result with a new field', 'serves', 'serves'],
 ] as const
 
@@ -207,6 +205,10 @@ const cells = ['openReplica', 'openServer', 'machines'].flatMap((place) => {
 
 test.each([
   ...cells,
+  ['openServer', 3, 'a state with the time', 'warns'] as const,
+  ['machines', 1, 'a state with the day', 'stops'] as const,
+  ['machines', 3, 'a state with the day', 'stops'] as const,
+  ['machines', 3, 'a state that depends on the runtime', 'stops'] as const,
   ['machines with a database', 3, 'a changed rule', 'stops'] as const,
   ['machines', 3, 'a new order of keys beside a cycle', 'serves'] as const,
   ['machines', 3, 'a changed rule beside a cycle', 'stops'] as const,
@@ -223,24 +225,26 @@ test.each([
   for (; total < 4 || old.members.some(lacksSnapshot); total++) await old.first.add(1)
   await waitFor('all have applied', async () => (await old.totals()).every((one) => one === total))
   // A close waits only briefly for the agreement, and the host may be busy.
-  if (expected === 'stops' || (size > 1 && program in surroundings))
+  if (expected === 'stops' && size > 1)
     for (const id of ids) await waitFor(id, () => isAgreed(id, firstIndex))
   await old.close()
 
-  surroundings[program]?.()
+  const undo = surroundings[program]?.()
+  if (undo) onTestFinished(undo)
   const changed = await start(after)
   if (expected !== 'stops') {
-    const factor = program.startsWith('a changed rule') ? 2 : 1
-    expect(await changed.totals()).toEqual(ids.map(() => factor * total))
+    expect(await changed.totals()).toEqual(ids.map(() => total))
     await changed.replayed()
     expect(changed.reactions).toEqual(ids.map(() => expected))
     return
   }
   const reads = Promise.allSettled(changed.members.map((one) => one.total()))
   // Without a majority, the last member may never replay its log.
-  await waitFor('the stop', () => changed.reactions.filter((one) => one === 'stops').length >= 2)
+  const stops = () => changed.reactions.filter((one) => one === 'stops').length
+  await waitFor('the stop', () => stops() > size / 2)
   await changed.close()
   expect((await reads).map(({ status }) => status)).toEqual(ids.map(() => 'rejected'))
+  undo?.()
   const previous = await start(before)
   expect(await previous.totals()).toEqual(ids.map(() => total))
   await previous.replayed()
@@ -291,12 +295,15 @@ test.each(['openReplica', 'openServer', 'machines'])(
   },
 )
 
-test('the members of a store warn if a state differs although all results agree', async () => {
-  const { first } = await (await clusterIn('machines', 3, false)).start(storesTime)
-  const texts: string[] = []
-  first.server.on('warning', ({ code, text }) => code === 'DIVERGED' && texts.push(text))
-  await first.add(1)
-  expect(await waitFor('the warning', () => texts[0])).toMatch(
-    /^the states of points on a and . differ/,
-  )
+test('members of a store that all differ stop, and return with a corrected program', async () => {
+  const { start } = await clusterIn('machines with a database', 3, false)
+  await provideDriver()
+  const faulty = await start(storesTime)
+  await faulty.first.add(1)
+  const hasStopped = (text: string) => /has stopped, because its state of points/.test(text)
+  await waitFor('the stops', () => faulty.reactions.filter(hasStopped).length >= 2)
+  await faulty.close()
+  const corrected = await start(plain)
+  await corrected.replayed()
+  expect(await corrected.totals()).toEqual([1, 1, 1])
 })

@@ -7,10 +7,22 @@ import { encodeRecords } from '../../src/replica/replay-records.ts'
 
 /** Returns a recorder with a record of entry 5 in term 2, and a log of ten entries of `logTerm`. */
 function recorderWith(logTerm: number, canStop = true): ReplayRecorder {
-  const record = { index: 5, term: 2, results: 0, states: new Map(), isAgreed: true, runtime: 0 }
+  const record = {
+    index: 5,
+    term: 2,
+    results: 0,
+    states: new Map(),
+    isAgreed: true,
+    isBinding: true,
+    runtime: 0,
+  }
   const matches = (index: number, term: number) => index <= 10 && term === logTerm
   return new ReplayRecorder({
-    state: { currentTerm: 3, log: { lastIndex: 10, matches } },
+    state: {
+      configuration: { voters: [], votersOld: null },
+      currentTerm: 3,
+      log: { lastIndex: 10, matches },
+    },
     storage: { stored: encodeRecords([record]) },
     check: { canStop: () => canStop, needsClockWatch: () => false },
     watchClock() {},

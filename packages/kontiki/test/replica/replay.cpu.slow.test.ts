@@ -128,18 +128,18 @@ test('a new member with a changed rule leaves the agreement of the others', asyn
   expect(await restart({ fee: 1 }, 'a')).toBe('REPLAY_CHANGED')
 })
 
-test('after a warning, the leader still judges the results of the replay', async () => {
+test('after an accepted change, the leader still judges the results of the replay', async () => {
   const { add, restart } = await start({ bytes: large })
   await Promise.all(Array.from({ length: 400 }, () => add(3)))
-  expect(await restart({ bytes: large, fee: 1 }, 'c')).toBe('warns,DIVERGED')
+  const snapshots = { acceptChangedReplay: true }
+  expect(await restart({ bytes: large, fee: 1, snapshots }, 'c')).toBe('warns,DIVERGED')
 })
 
 const large = 2 * 1024 * 1024
 
 test.each<[string, Program, Program, string]>([
   ['a snapshot with a new format', {}, { bytes: 100 }, 'abc'],
-  ['other results of a large state', { bytes: large }, { bytes: large, fee: 1 }, 'abc'],
-  ['a changed rule of one voter', {}, { fee: 1 }, 'a'],
+  ["a sole voter's snapshot with a new format", {}, { bytes: 100 }, 'a'],
 ])('%s causes one warning, or a stop on request', async (_, before, after, ids) => {
   const { add, restart } = await start(before, ids)
   await add(3)
@@ -148,6 +148,22 @@ test.each<[string, Program, Program, string]>([
   )
   expect(await restart(after)).toBe('warns')
   expect(await restart(after)).toBe('serves')
+})
+
+test.each<[string, Program, string]>([
+  ['one voter', {}, 'a'],
+  ['one voter with a large state', { bytes: large }, 'a'],
+  ['three voters with a large state', { bytes: large }, 'abc'],
+])('a changed rule stops %s, until the change is accepted', async (_, program, ids) => {
+  const { add, restart, total } = await start(program, ids)
+  await add(3)
+  const changed = { ...program, fee: 1 }
+  expect(await restart(changed)).toBe('REPLAY_CHANGED')
+  expect(await restart(program)).toBe('serves')
+  expect(await total()).toBe(30)
+  expect(await restart({ ...changed, snapshots: { acceptChangedReplay: true } })).toBe('warns')
+  expect(await restart(changed)).toBe('serves')
+  expect(await total()).toBe(27)
 })
 
 test('a state that has outgrown its digest is checked where it was small', async () => {
@@ -176,9 +192,10 @@ test.each([
   async (at, count, expected) => {
     const note = (id: string, total: number) =>
       total === 10 * at ? 'x'.repeat('abc'.indexOf(id)) : null
-    const { add, restart } = await start({ note, isExact: true })
+    // A difference of snapshots does not stop the members.
+    const { add, restart } = await start({ note })
     await add(count, 1100)
-    expect(await restart({ note: () => 'much later', isExact: true }, 'a')).toBe(expected)
+    expect(await restart({ fee: 1 }, 'a')).toMatch(expected)
   },
 )
 
@@ -260,7 +277,7 @@ test.each<[string, (state: Tally, version: number) => unknown, string]>([
   expect(await restart(program(2))).toBe(expected)
 })
 
-test('a corrected program undoes the change of one voter after the activation', async () => {
+test('one voter stops before it activates a version that forgets to check it', async () => {
   type State = { total: number; history?: number[] }
   const program = (version: number, historyFrom: number) => () =>
     defineMachine({
@@ -274,12 +291,11 @@ test('a corrected program undoes the change of one voter after the activation', 
         },
       },
     }).create()
-  const { cluster, client, restart, warnings } = await start(program(1, 2), 'a')
+  const { client, restart } = await start(program(1, 2), 'a')
   await client.propose(['add'] as never)
-  expect(await restart(program(2, 1))).toBe('warns')
-  expect((await cluster.leader()).status().features?.active?.version).toBe(2)
-  expect(warnings[0]).toContain('correct the program')
-  await restart(Object.assign(program(2, 2), { snapshots: { acceptChangedReplay: true } }))
+  expect(await restart(program(2, 1))).toBe('REPLAY_CHANGED')
+  expect(await restart(program(1, 2))).toBe('serves')
+  expect(await restart(program(2, 2))).toBe('serves')
   expect(await client.propose(['add'] as never)).toEqual({ value: 20 })
 })
 
@@ -304,7 +320,15 @@ test('two large records fit into the file committed, and a later format is ignor
   const states = new Map(
     Array.from({ length: recordedStatesMax }, (_, at) => [digest - at, digest]),
   )
-  const record = { index: big, term: big, results: digest, states, isAgreed: true, runtime: digest }
+  const record = {
+    index: big,
+    term: big,
+    results: digest,
+    states,
+    isAgreed: true,
+    isBinding: true,
+    runtime: digest,
+  }
   const bytes = encodeRecords([record, record])
   expect(bytes.length).toBeLessThanOrEqual(412)
   expect(decodeRecords(bytes)).toEqual([record, record])

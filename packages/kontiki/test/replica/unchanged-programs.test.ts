@@ -1,7 +1,9 @@
-/** A different time or runtime does not stop an unchanged program, in simulated time. */
+/** An unchanged program at a different time or on a new runtime, in simulated time. */
 import { afterEach, expect, test, vi } from 'vitest'
+import { withEntryTime } from '../../src/base/entry-time.ts'
 import { createClockWatch } from '../../src/calls/index.ts'
-import { defineMachine } from '../../src/index.ts'
+import { ReplayCheck } from '../../src/replica/replay-check.ts'
+import { runnerOf } from '../../src/state-machine/index.ts'
 import { account, start } from './replay-cluster.ts'
 
 afterEach(() => {
@@ -16,27 +18,37 @@ const adding = (amount: () => number) => () => {
   return { ...machine, apply: () => machine.apply({ add: amount() }) }
 }
 
-test('a program that stores a rounded time warns, and names the clock', async () => {
-  vi.useFakeTimers({ toFake: ['Date'], now: 5000 })
-  const program = adding(() => new Date().getUTCSeconds())
-  const { cluster, add, restart, warnings } = await start(program)
-  await add(3)
-  await cluster.sleep(2000)
-  vi.setSystemTime(9000)
-  expect(await restart(program)).toBe('warns')
-  expect(warnings[0]).toContain('a command reads the clock')
-})
-
-test('a new time zone causes a warning that names it, and later changes stop again', async () => {
+test('a new time zone that changes the state stops the members, until it is undone', async () => {
   vi.stubEnv('TZ', 'UTC')
   const program = adding(() => new Date(0).getHours())
-  const { cluster, add, restart, warnings } = await start(program)
+  const { cluster, add, restart } = await start(program)
   await add(3)
   await cluster.sleep(2000)
   vi.stubEnv('TZ', 'Asia/Tokyo')
-  expect(await restart(program)).toBe('warns')
-  expect(warnings[0]).toMatch(/the runtime has changed .*time zone/)
-  expect(await restart(adding(() => new Date(0).getHours() + 1))).toBe('REPLAY_CHANGED')
+  expect(await restart(program)).toBe('REPLAY_CHANGED')
+  vi.stubEnv('TZ', 'UTC')
+  expect(await restart(program)).toBe('serves')
+})
+
+test('a new time zone does not stop a program that does not depend on it', async () => {
+  vi.stubEnv('TZ', 'UTC')
+  const { add, restart } = await start()
+  await add(3)
+  vi.stubEnv('TZ', 'Asia/Tokyo')
+  expect(await restart({})).toBe('serves')
+})
+
+test.each([
+  ['the clock', { hasReadClock: true, runtime: 0 }, /a command reads the clock/],
+  ['the runtime', { hasReadClock: false, runtime: 7 }, /the runtime has changed/],
+])("%s excuses a difference only from an earlier release's record", (_, doubts, cause) => {
+  const check = new ReplayCheck(runnerOf(account('a', {}) as never), undefined)
+  const record = { index: 5, term: 1, results: 1, states: new Map([[1, 1]]), isAgreed: true }
+  const digests = [{ name: '', key: 1, digest: 2, bytes: 8, isOfSnapshot: false, ...doubts }]
+  const compare = (isBinding: boolean) =>
+    check.compare({ ...record, ...doubts, isBinding }, 1, digests)
+  expect(compare(false)).toMatch(cause)
+  expect(() => compare(true)).toThrow(/in development, you can also delete the data directory/)
 })
 
 test('a command that compares a type with Date keeps its state', async () => {
@@ -48,24 +60,27 @@ test('a command that compares a type with Date keeps its state', async () => {
   expect(await total()).toBe(30)
 })
 
-test.each<[string, () => Date[], number, string]>([
-  ['new Date()', () => [new Date()], 0, 'warns'],
-  ['new Date() and a distant date', () => [new Date(), new Date(1e9)], 0, 'warns'],
-  ['a past date and a changed fee', () => [new Date(5000)], 1, 'REPLAY_CHANGED'],
-  ['deadlines and a changed fee', () => [new Date(9000), new Date(9500)], 1, 'REPLAY_CHANGED'],
-])('a command that stores %s', async (_, dates, nextFee, expected) => {
-  vi.useFakeTimers({ toFake: ['Date'], now: 5000 })
-  const program = (fee: number) => () =>
-    defineMachine({
-      version: 1,
-      state: () => [] as unknown[],
-      // A state cannot contain the fake timers' subclass of `Date`, so the dates are cloned.
-      commands: { add: (state) => void state.push(fee, structuredClone(dates())) },
-    }).create()
-  const { client, restart } = await start(program(0))
-  await client.propose(['add'] as never)
-  vi.setSystemTime(9000)
-  expect(await restart(program(nextFee))).toBe(expected)
+test.each<[string, () => Date[], boolean]>([
+  ['new Date()', () => [new Date()], true],
+  ['new Date() and a distant date', () => [new Date(), new Date(1e9)], true],
+  ['a past date', () => [new Date(5000)], false],
+  ['deadlines', () => [new Date(9000), new Date(9500)], false],
+])('the watch judges a command that stores %s', (_, command, isRead) => {
+  vi.useFakeTimers({ toFake: ['Date'], now: 9000 })
+  const watch = createClockWatch()
+  const state = watch.run(command)
+  watch.inspect(() => state.map((date) => date.getTime()))
+  expect(watch.wasRead).toBe(isRead)
+})
+
+test.each<[string, () => unknown]>([
+  ['Date.now()', () => Date.now()],
+  ['new Date()', () => new Date()],
+  ['Math.random()', () => Math.random()],
+])("the watch notices %s, although it gives the entry's value", (_, command) => {
+  const watch = createClockWatch()
+  watch.run(() => withEntryTime({ index: 1, dateMs: 0, seed: new Uint8Array() }, command, command))
+  expect(watch.wasRead).toBe(true)
 })
 
 test('the watch ignores a deadline that the clock passes during the replay', () => {

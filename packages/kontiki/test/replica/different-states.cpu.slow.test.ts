@@ -1,0 +1,62 @@
+/** Members whose states differ although all results agree, in simulated time. */
+import { expect, test } from 'vitest'
+import { type Program, start } from './replay-cluster.ts'
+
+/** A program whose state differs on each of these members from the second command on. */
+const differingOn = (ids: string): Program => ({
+  isExact: true,
+  note: (id, total) => (total > 10 ? 'x'.repeat(ids.indexOf(id) + 1) : ''),
+})
+
+async function run(program: Program, ids = 'abc') {
+  const started = await start(program, ids)
+  await started.add(2, 1100)
+  await started.cluster.sleep(3000)
+  const hasStopped = (id: string) => started.cluster.running.get(id)?.status().role === 'stopped'
+  return { ...started, stopped: () => [...ids].filter(hasStopped).join('') }
+}
+
+test.each([
+  ['a', 'abc'],
+  ['b', 'abc'],
+  ['c', 'abc'],
+  ['bd', 'abcde'],
+])('only the minority %s of %s stops, at each start', async (odd, ids) => {
+  const { add, total, restart, stopped } = await run(differingOn(odd), ids)
+  expect(stopped()).toBe(odd)
+  expect(await restart(differingOn(odd), odd)).toBe('DIVERGED')
+  await add(2, 1100)
+  expect(await total()).toBe(40)
+  expect(await restart(differingOn(''), odd)).not.toMatch(/DIVERGED|REPLAY/)
+  expect(stopped()).toBe('')
+})
+
+test('one of two voters does not stop the other', async () => {
+  expect((await run(differingOn('a'), 'ab')).stopped()).toBe('')
+})
+
+test('a member that differs while another is down stops when that one returns', async () => {
+  const { cluster, add, close, open } = await start(differingOn('a'))
+  const roles = () => [...cluster.running].filter(([, one]) => one.status().role === 'stopped')
+  await close('c')
+  await add(3, 1100)
+  expect(roles()).toEqual([])
+  await open(differingOn('a'), 'c')
+  expect(roles().map(([id]) => id)).toEqual(['a'])
+})
+
+test('members that all differ stop, and run again once that is accepted', async () => {
+  const program = differingOn('abc')
+  const { add, total, restart, stopped } = await run(program)
+  expect(stopped()).toBe('abc')
+  expect(await restart({ ...program, snapshots: { acceptChangedReplay: true } })).toBe('serves')
+  // As after an upgrade, the difference is older than any binding record.
+  expect(await restart(program)).toBe('serves')
+  await add(2, 1100)
+  expect(await total()).toBe(40)
+  expect(stopped()).toBe('')
+})
+
+test('snapshots whose bytes differ stop no member', async () => {
+  expect((await run({ ...differingOn('a'), isExact: false })).stopped()).toBe('')
+})
