@@ -74,7 +74,7 @@ async function expectStoreFeatures(store: kontiki.Store): Promise<void> {
 
 /** Three members of the last release, with the data of an early one, and `a` as their leader. */
 async function oldCluster() {
-  const last = await loadRelease(lastRelease)
+  const last = await loadRelease()
   const places = await unpack(recordings.get('0.2.2: three servers') ?? expect.fail())
   const members = await Promise.all(places.map((place) => openMember(last, place)))
   const [a, b, c] = members as [Member, Member, Member]
@@ -177,7 +177,7 @@ test.each(['a new client', 'a new member beside a dead one'])(
   '%s has the revisions that an old database lacks under the last release',
   patient,
   async (who) => {
-    const last = await loadRelease(lastRelease)
+    const last = await loadRelease()
     const places = await unpackCluster('0.6.0: no sales')
     const procedures = { sell: { 1: () => {} }, note: { 1: () => {} } }
     const open = async (library: Library, place: Place) =>

@@ -18,7 +18,6 @@ const archive = readdirSync(import.meta.dirname).find((name) => name.endsWith(su
 
 /** The version of the last release. */
 export const lastRelease: string = archive.slice(0, -suffix.length)
-export const libraryVersions: readonly string[] = [lastRelease]
 
 /**
  * Unpacks the release for the running test, and returns the folder of its package. The release uses
@@ -37,7 +36,7 @@ export function installRelease(): string {
 }
 
 /** Imports the release into the process of the running test. */
-export async function loadRelease(_version?: string): Promise<Library> {
+export async function loadRelease(): Promise<Library> {
   const folder = installRelease()
   const load = (name: string) => import(join(folder, 'packages', name, 'dist/index.js'))
   return { kontiki: await load('kontiki'), sqlite: await load('sqlite') }

@@ -218,7 +218,7 @@ export class MachineRunner implements StateMachine<Call, Call, Reply> {
     const execute = this.#definition[kind]?.[name] as AnyFunction | undefined
     // After a rollback, the program can lack an active query.
     if (execute === undefined) return { refusal: 'inactive' }
-    // Typed replies wait for `format2Feature`, because members of earlier releases lack them.
+    // Stored entries from before `format2Feature` replay with replies that have no types.
     const hasTypes = this.features.has(format2Feature)
     let value: unknown
     try {

@@ -1,6 +1,6 @@
 /** A queue on a real server: under access control, and on a member of the last release. */
 import { expect, onTestFinished, test } from 'vitest'
-import { libraryVersions, loadRelease } from '../../../../test/releases/libraries.ts'
+import { loadRelease } from '../../../../test/releases/libraries.ts'
 import { connectStore } from '../../src/index.ts'
 import { type AccessChange, keysWithPrefix } from '../../src/store/index.ts'
 import { openStoreMember } from '../../src/store-api/index.ts'
@@ -42,7 +42,7 @@ test("a user needs only the queue's prefix, and a denied change fails only its j
 })
 
 test('a queue works on a member of the last release, which can still read all keys', async () => {
-  const { kontiki } = await loadRelease(libraryVersions.at(-1) as string)
+  const { kontiki } = await loadRelease()
   const old = await kontiki.openStore(alone)
   onTestFinished(() => old.close())
   const store = connectStore({ servers: old.server.address, timeoutMs: 30_000 })

@@ -222,7 +222,7 @@ export interface Instance {
 }
 
 export interface LockCandidate {
-  /** The candidate's process; null in an election, and for clients of etcd or earlier releases. */
+  /** The candidate's process; null in an election, and for a key with an empty value. */
   readonly instance: Instance | null
   readonly key: Base64
   /** The key's value. In an election, it is the candidate's name. */
@@ -250,7 +250,7 @@ export interface LockList {
   readonly isComplete: boolean
 }
 
-/** A task of `store.every`. `schedule` is null while only earlier releases run the task. */
+/** A task of `store.every`. `schedule` is null while the task has no stored status. */
 export interface TaskRow {
   readonly name: string
   readonly schedule: string | null
