@@ -81,6 +81,32 @@ test('stores values and relations, and returns ids and counts', async () => {
   expect(await User.count()).toBe(0)
 })
 
+test('an insert gives each instance its own id, or none', async () => {
+  const { sequelize, User } = await openBlog()
+  const named = (names: string) => [...names].map((name) => ({ name }))
+  await sequelize.transaction(async (transaction: Untyped) => {
+    const bulk = (rows: object[], options = {}) =>
+      User.bulkCreate(rows, { ...options, transaction })
+    const upsert = async (name: string) => [(await User.upsert({ name }, { transaction }))[0]]
+    const ignoring = { ignoreDuplicates: true }
+    for (const [write, hasIds] of [
+      [() => bulk(named('abc')), true],
+      [() => bulk(named('daeb'), { updateOnDuplicate: ['isAdmin'] }), true],
+      [() => bulk(named('fg'), ignoring), true],
+      [() => bulk(named('ahi'), ignoring), false],
+      [() => bulk([{ name: 'j' }, { name: 'k', id: 100 }, { name: 'l' }]), true],
+      [() => upsert('m'), true],
+      [() => upsert('a'), true],
+      [async () => [await User.create({ name: 'b' }, { ...ignoring, transaction })], false],
+    ] as const) {
+      for (const { name, id } of await write()) {
+        const row = await User.findOne({ where: { name }, transaction })
+        expect([name, id]).toEqual([name, hasIds ? row.id : null])
+      }
+    }
+  })
+})
+
 test("rejects with Sequelize's errors", async () => {
   const { sequelize, User, Post } = await openBlog()
   await User.create({ name: 'Ada' })

@@ -93,7 +93,7 @@ describe.each([
     const admins = ['a', 'b'].map((name) => ({ name, isAdmin: true }))
     await source.manager.upsert('user', admins, ['name'])
     expect(await source.manager.countBy('user', { isAdmin: true })).toBe(2)
-    expect(admins.map((admin: Untyped) => admin.id)).toEqual([undefined, undefined])
+    expect(admins.map((admin: Untyped) => admin.id)).toEqual([1, 2])
     const insert = source.createQueryBuilder().insert().into('user')
     await insert.values({ name: 'a' }).orIgnore().execute()
     const renamed = { id: 2, name: 'c' }
@@ -106,7 +106,44 @@ describe.each([
     expect(await namesIn(source)).toEqual(['a', 'c'])
     const mixed = [{ name: 'a' }, { id: 2, name: 'c' }]
     await source.manager.upsert('user', mixed, ['name'])
-    expect(mixed.map(({ id }) => id)).toEqual([undefined, 2])
+    const { id } = await source.manager.findOneBy('user', { name: 'a' })
+    expect(mixed.map((user) => user.id)).toEqual([id, 2])
+  })
+
+  test.each([
+    ['increment', {}],
+    ['increment, without defaults', { created: { type: Date, nullable: true } }],
+    ['uuid', { id: { type: String, primary: true, generated: 'uuid' } }],
+  ])('an insert gives each entity its own id, or none: %s', async (kind, columns) => {
+    const source = await openBlog(new Copy().db, columns)
+    await source.transaction(async (manager: Untyped) => {
+      const insert = (users: Untyped[]) => manager.insert('user', users)
+      const upsert = (users: Untyped[]) => manager.upsert('user', users, ['name'])
+      const ignore = (users: Untyped[]) =>
+        manager.createQueryBuilder().insert().into('user').values(users).orIgnore().execute()
+      const named = (names: string) => [...names].map((name) => ({ name }))
+      const own = kind === 'uuid' ? 'own' : 100
+      for (const [write, users, hasIds] of [
+        [insert, named('abcdef'), true],
+        [upsert, named('gahb'), true],
+        [upsert, named('c'), true],
+        [ignore, named('ij'), true],
+        [ignore, named('kal'), false],
+        [ignore, named('a'), false],
+        [insert, [{ name: 'm' }, { name: 'n', id: own }, { name: 'o' }], true],
+      ] as [typeof insert, Untyped[], boolean][]) {
+        const names = users.map(({ name }) => name)
+        const { identifiers, raw } = await write(users)
+        const rows = await manager.find('user')
+        const idOf = (name: string) => rows.find((row: Untyped) => row.name === name).id
+        const ids = names.map((name) => (hasIds ? idOf(name) : undefined))
+        expect(users.map(({ id }) => id)).toEqual(ids)
+        expect(identifiers.map((one: Untyped) => one?.id)).toEqual(ids)
+        expect(raw).toBeTypeOf('number')
+        if (hasIds && !kind.includes('without'))
+          expect(users.filter(({ created }) => created === undefined)).toEqual([])
+      }
+    })
   })
 
   test('refuses a second data source that only has the options of the first', async () => {

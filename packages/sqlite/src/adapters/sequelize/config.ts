@@ -6,6 +6,7 @@ import { checkDatabase, openSession, type Session } from '../../session/session.
 import { MigrationScope } from '../migration-scope.ts'
 import { sqlite3 } from '../native-drivers.ts'
 import { type SequelizeConnection, SequelizeConnections } from './connection.ts'
+import { type Dialect, reportOwnIds } from './inserted-ids.ts'
 import { runNested } from './nesting.ts'
 
 interface SequelizeClass {
@@ -22,6 +23,7 @@ interface Sequelize {
   readonly options: { readonly dialectModule?: unknown; readonly foreignKeys?: boolean }
   readonly connectionManager: object
   readonly queryInterface: object
+  readonly dialect: Dialect
   addHook(type: 'afterDefine', hook: (model: { readonly sequelize: Sequelize }) => void): void
 }
 
@@ -163,6 +165,7 @@ class SequelizeAdapter {
     })
     drainAfterCallbacks(sequelize)
     nameSavepoints(sequelize)
+    reportOwnIds(sequelize.dialect)
     const prepareRebuild = (transaction: Transaction | null | undefined) =>
       (transaction?.connection ?? connections.forCall()).prepareRebuild().catch((error) => {
         throw this.#toOrmError(error, 'PRAGMA foreign_keys = OFF')

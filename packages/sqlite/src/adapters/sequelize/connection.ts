@@ -7,6 +7,7 @@ import { rawBeginError, type Session, transactionControl } from '../../session/s
 import { type Migration, type MigrationScope, transactionEndedError } from '../migration-scope.ts'
 import { sqlite3 } from '../native-drivers.ts'
 import { OrmConnection } from '../orm-connection.ts'
+import { countersOf } from './inserted-ids.ts'
 import { recordFailure, recordSuccess } from './nesting.ts'
 
 /** `this` in a callback. Sequelize checks the name of the class. */
@@ -87,9 +88,7 @@ export class SequelizeConnection {
   }
 
   run(sql: string, ...rest: unknown[]): this {
-    return this.#call(sql, rest, ({ lastInsertRowid, changes }) => [
-      Object.assign(new Statement(), { lastID: Number(lastInsertRowid), changes }),
-    ])
+    return this.#call(sql, rest, (table) => [Object.assign(new Statement(), countersOf(table))])
   }
 
   all(sql: string, ...rest: unknown[]): this {

@@ -7,6 +7,7 @@ import { checkDatabase, openSession } from '../../session/session.ts'
 import { MigrationScope } from '../migration-scope.ts'
 import { betterSqlite3, sqlite3 } from '../native-drivers.ts'
 import { OrmConnection } from '../orm-connection.ts'
+import { type EntityMerger, type GeneratingDriver, mergeIds, offerIds } from './inserted-ids.ts'
 import { type TransactionStarter, watchCallbacks } from './nesting.ts'
 import {
   type RunnerClass,
@@ -15,12 +16,6 @@ import {
   type RunnerSource,
   runnerClass,
 } from './runner.ts'
-import {
-  type EntityMerger,
-  type GeneratingDriver,
-  generateTemporaryIds,
-  mergeTemporaryIds,
-} from './upserts.ts'
 
 interface Options {
   readonly type?: string
@@ -219,7 +214,7 @@ function dataSourceClass(
 
     override createEntityManager(runner?: object): EntityMerger & TransactionStarter {
       const manager = super.createEntityManager(runner)
-      mergeTemporaryIds(manager)
+      mergeIds(manager)
       watchCallbacks(manager)
       return manager
     }
@@ -232,7 +227,7 @@ function connectDriver(context: RunnerContext & { readonly dataSource: DataSourc
   const ownRunner = driver.createQueryRunner()
   checkFunctions(ownRunner, ['recreateTable', 'beforeMigration', 'loadPragmaRecords'])
   const Runner = runnerClass(ownRunner.constructor as RunnerClass, context)
-  generateTemporaryIds(driver)
+  offerIds(driver)
   Object.assign(driver, {
     queryRunner: undefined,
     databaseConnection: nativeConnection(),

@@ -9,6 +9,7 @@ import { rawBeginError, type Session, transactionControl } from '../../session/s
 import type { MigrationScope } from '../migration-scope.ts'
 import { type NativeDriver, sqlite3 } from '../native-drivers.ts'
 import { OrmConnection } from '../orm-connection.ts'
+import { hasReturnedIds, linkResult, type Metadata, withReturnedIds } from './inserted-ids.ts'
 import { TransactionLevels } from './nesting.ts'
 
 /** The exports of `typeorm` that the runners use. */
@@ -42,6 +43,7 @@ export type RunnerClass = new (driver: object) => TypeormRunner
 
 export interface RunnerSource {
   readonly isInitialized: boolean
+  readonly entityMetadatas: readonly Metadata[]
   readonly options: { readonly maxQueryExecutionTime?: number }
   readonly logger: Record<
     'logQuery' | 'logQueryError' | 'logQuerySlow',
@@ -78,7 +80,9 @@ export function runnerClass(Base: RunnerClass, context: RunnerContext): RunnerCl
     async query(sql: string, params?: unknown, isStructured = false): Promise<unknown> {
       const control = transactionControl(sql)
       if (control !== null) this.#hasRolledBack = control === 'rollback'
-      const result = await runQuery(context, this, this.#connection, sql, params)
+      // Only a query builder asks for the structured result.
+      const text = isStructured ? withReturnedIds(sql, context.dataSource.entityMetadatas) : sql
+      const result = await runQuery(context, this, this.#connection, text, params)
       return isStructured ? result : result.raw
     }
 
@@ -154,6 +158,7 @@ async function runQuery(
     const table = await connection.execute(...native.bind(sql, params, context.nativeValues))
     const fields = native === sqlite3 ? sqlite3Result(sql, table) : betterSqlite3Result(table)
     result = Object.assign(new typeorm.QueryResult(), fields)
+    if (sql.startsWith('INSERT ')) linkResult(result, table)
   } catch (cause) {
     const error = native.errorOf(cause)
     logger.logQueryError(error, sql, params, runner)
@@ -168,7 +173,7 @@ async function runQuery(
 
 /** Returns the result as TypeORM's driver `better-sqlite3` does. */
 function betterSqlite3Result(table: Table): Partial<QueryResult> {
-  if (table.columns.length === 0)
+  if (table.columns.length === 0 || hasReturnedIds(table))
     return { raw: Number(table.lastInsertRowid), affected: table.changes }
   const records = rowObjects(table)
   return { raw: records, records }
