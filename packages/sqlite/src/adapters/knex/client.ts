@@ -224,7 +224,11 @@ function runCallback(
     if (!transactor.isCompleted()) await connection.drain(isNested)
     return result
   }
-  const ended = connection.session.outerWrites.watch(run, () => connection.inTransaction)
+  const ended = connection.session.outerWrites.watch(
+    run,
+    () => connection.inTransaction,
+    connection,
+  )
   return endsByHand ? void ended.catch((error) => transactor.rollback(error)) : ended
 }
 
