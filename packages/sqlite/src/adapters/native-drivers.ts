@@ -1,5 +1,6 @@
 /** How the packages sqlite3 and better-sqlite3 take statements, and how they report errors. */
 import { isDate } from 'node:util/types'
+import { refusal } from '../engine/errors.ts'
 import { statementsOf, tokensOf, withPlainParameters } from '../engine/sql-text.ts'
 import { isPlainObject, type Params } from '../engine/values.ts'
 import { bind } from '../session/binding.ts'
@@ -43,8 +44,7 @@ const foreignKeyMessage = 'FOREIGN KEY constraint failed'
 
 export const sqlite3: NativeDriver = {
   bind(script, params, nativeValues) {
-    // This driver ignores all statements after the first, and Sequelize sends some.
-    const [sql = script] = /;\s*\S/.test(script) ? statementsOf(script) : []
+    const sql = onlyStatementOf(script)
     const isBeyondInt32 = (value: number) => value !== (value | 0)
     return bindValues(sql, byNames(sql, params), nativeValues ? isBeyondInt32 : null)
   },
@@ -57,6 +57,17 @@ export const sqlite3: NativeDriver = {
     const errno = errorNumbers.get(String(code))
     return Object.assign(new Error(parts.join(': '), { cause }), { errno, code, outcome })
   },
+}
+
+/** Ends Sequelize's `truncate` with `restartIdentity`. It would fail without that table. */
+const resetsSequence =
+  /^DELETE FROM `[^`]+` ?; DELETE FROM `sqlite_sequence` WHERE `name` = '[^']+';$/
+
+/** The package sqlite3 would run only the first statement, and report success. */
+function onlyStatementOf(script: string): string {
+  const [sql = script, second] = /;\s*\S/.test(script) ? statementsOf(script) : []
+  if (second === undefined || resetsSequence.test(script)) return sql
+  throw refusal('a query with several statements', 'send each statement in a query of its own')
 }
 
 /** The package sqlite3 binds an array to parameters such as `$1`, in order of their first use. */

@@ -10,10 +10,11 @@ import { allRows, type Run } from '../engine/all-rows.ts'
 import { openDriver } from '../engine/driver.ts'
 import { refusal, SqlError } from '../engine/errors.ts'
 import { requotedDefinitions } from '../engine/foreign-definitions.ts'
-import { statementsOf, tokensOf } from '../engine/sql-text.ts'
+import { statementsOf } from '../engine/sql-text.ts'
 import { decodeResponse, encode, type PackedTable } from '../engine/values.ts'
 import { type Schema, schemaAfter } from './definitions.ts'
 import { type Fault, findFaults } from './faults.ts'
+import { checkLineEnds } from './hidden-sql.ts'
 import type { Route } from './route.ts'
 
 /** Reads the schema's SQL, truncated so that each row fits into one result. */
@@ -60,7 +61,9 @@ export async function checkMigrations(
   done: number,
   read: () => Promise<Schema>,
 ): Promise<void> {
-  checkLineEnds(migrations, done)
+  for (const [i, script] of migrations.entries()) {
+    if (i >= done) checkLineEnds(`migration ${i + 1}`, script, migrations.slice(i + 1))
+  }
   if (!migrations.slice(done).some((script) => needsCheckPattern.test(script))) return
   const steps = migrations.slice(done).flatMap((script, i) => {
     return statementsOf(script).map((sql, position) => ({ sql, position, number: done + i + 1 }))
@@ -73,18 +76,6 @@ export async function checkMigrations(
     const { code, message, statement } = error as SqlError
     const step = steps[statement ?? statements.findLastIndex(needsSchemaCheck)] ?? steps.at(-1)
     throw new SqlError(code, `migration ${step?.number}: ${message}`, step?.position)
-  }
-}
-
-/** Finds SQL that a comment hides, because SQLite ends a `--` comment only at a line feed. */
-function checkLineEnds(migrations: readonly string[], done: number): void {
-  for (const [i, script] of migrations.entries()) {
-    if (i < done || !/\r[^\r\n]/.test(script)) continue
-    if (tokensOf(script.replaceAll('\r', '\n')).length === tokensOf(script).length) continue
-    const problem =
-      `migration ${i + 1}: a -- comment hides SQL, because its line ends with CR alone; ` +
-      'use LF, or add a migration with that SQL if a database has already run this one'
-    warnOnce('KONTIKI_HIDDEN_SQL', problem)
   }
 }
 

@@ -154,26 +154,6 @@ test('Sequelize refuses the commit if a rollback has undone a concurrent write',
   expect(await balancesOf(db)).toEqual([107, 100])
 })
 
-test.each([
-  ['CREATE TABLE tags (code); CREATE INDEX codes ON tags (code)', 'refused'],
-  [`${addSql(1, 1)}; SELECT 1`, 'refused'],
-  [`SELECT 1; ${addSql(1, 1)}`, 'committed'],
-])('a nested transaction of Sequelize runs the first statement of %s', async (script, end) => {
-  const orm = await allSubjects.Sequelize(libraries, open(), {})
-  const run = (tx: Subject) => tx.transaction((own) => own.all(script))
-  const undo = orm.transaction((tx) => run(tx).then(() => Promise.reject(new Error('has run'))))
-  await expect(undo).rejects.toThrow('has run')
-  // Only that statement counts as a write that a concurrent rollback can undo.
-  const fail = (tx: Subject) => tx.transaction((own) => own.all(addSql(1, -300)))
-  const outcome = await orm
-    .transaction((tx) => Promise.allSettled([fail(tx), run(tx)]))
-    .then(
-      () => 'committed',
-      ({ message }) => (message.includes('await each nested transaction') ? 'refused' : message),
-    )
-  expect(outcome).toBe(end)
-})
-
 test('concurrent nested transactions of Sequelize commit only the right writes', async () => {
   const db = open()
   const orm = await allSubjects.Sequelize(libraries, db, {})

@@ -303,16 +303,18 @@ test.each([
   expect((await db.run('DELETE FROM t')).changes).toBe(1)
 })
 
-test('a new migration causes a warning if a comment hides lines that end with CR', async () => {
-  const warnings = watchWarnings()
-  const hidden = '-- Seats\rCREATE TABLE seats (x);\r'
-  const corrected = new Copy({ migrations: [hidden, 'CREATE TABLE seats\r(x); -- One\r-- Two'] })
-  await corrected.propose(['migrate', 1, hidden])
-  expect(await corrected.rows('SELECT * FROM seats')).toEqual([])
-  expect(warnings()).not.toContain('KONTIKI_HIDDEN_SQL')
+test('a new migration is refused if a comment hides lines that end with CR', async () => {
+  const hidden = 'CREATE TABLE rooms (x);\r-- Seats\rCREATE TABLE seats (x);\r'
+  const applied = new Copy({ migrations: [hidden, 'CREATE TABLE other\r(x); -- One\r-- Two'] })
+  await applied.propose(['migrate', 1, hidden])
+  expect(await applied.rows('SELECT * FROM other')).toEqual([])
 
-  await new Copy({ migrations: [hidden] }).db.ready()
-  expect(warnings()).toContain('KONTIKI_HIDDEN_SQL')
+  const refused = new Copy({ migrations: [hidden] })
+  await expect(refused.db.ready()).rejects.toThrow('migration 1 is refused: a -- comment hides SQL')
+  expect(refused.log).toEqual([])
+
+  const corrected = new Copy({ migrations: [hidden, 'create table seats(x)'] })
+  expect(await corrected.rows('SELECT * FROM rooms, seats')).toEqual([])
 })
 
 test('a migration runs although its comment contains a CR', async () => {

@@ -1,9 +1,9 @@
 /** The migrator for the folders that `drizzle-kit generate` writes. */
 import type { MigrationConfig, MigrationMeta, readMigrationFiles } from 'drizzle-orm/migrator'
-import { warnOnce } from 'kontiki/internal/library'
 import type { Database } from '../../client/database.ts'
+import { checkLineEnds } from '../../client/hidden-sql.ts'
 import { quotedName } from '../../engine/driver.ts'
-import { kindOf } from '../../engine/errors.ts'
+import { kindOf, refusal } from '../../engine/errors.ts'
 import { foreignKeysOff, foreignKeysOn, parseForeignKeys } from '../../engine/pragma.ts'
 import { statementsOf } from '../../engine/sql-text.ts'
 import {
@@ -13,6 +13,8 @@ import {
   transactionControl,
 } from '../../session/session.ts'
 import { type ModuleLoader, sessionsByOrm } from './driver.ts'
+
+type Reader = Pick<Database, 'all'>
 
 export async function migrateDrizzle(
   load: ModuleLoader,
@@ -24,14 +26,9 @@ export async function migrateDrizzle(
   const migrator = load<{ readMigrationFiles: typeof readMigrationFiles }>('drizzle-orm/migrator')
   const migrations = migrator.readMigrationFiles(config)
   const table = quotedName(config.migrationsTable ?? '__drizzle_migrations')
-  const pending = async (reader: Pick<Database, 'get'>): Promise<typeof migrations> => {
-    const query = `SELECT max(created_at) AS last FROM ${table}`
-    const { last = null } = (await reader.get(query, [], migratorTimeout)) ?? {}
-    return migrations.filter(({ folderMillis }) => last === null || folderMillis > Number(last))
-  }
+  const pending = (reader: Reader) => pendingMigrations(reader, table, migrations)
   const columns = 'id SERIAL PRIMARY KEY, hash text NOT NULL, created_at numeric'
   await db.run(`CREATE TABLE IF NOT EXISTS ${table} (${columns})`, [], migratorTimeout)
-  await warnOfSkipped(db, table, migrations)
   if ((await pending(db)).length === 0) return
   const hasKeysOff = sessionsByOrm.get(orm)?.foreignKeys.setting === 'off'
   const keys = hasKeysOff ? foreignKeysOff : foreignKeysOn
@@ -57,23 +54,29 @@ export async function migrateDrizzle(
   }
 }
 
-/** Warns of each migration that has not run, and is older than one that has, as after a merge. */
-async function warnOfSkipped(
-  db: Database,
+/** Throws if a migration has not run, and is older than one that has, as after a merge. */
+async function pendingMigrations(
+  reader: Reader,
   table: string,
   migrations: readonly MigrationMeta[],
-): Promise<void> {
-  const rows = await db.all(`SELECT hash, created_at FROM ${table}`, [], migratorTimeout)
+): Promise<MigrationMeta[]> {
+  const rows = await reader.all(`SELECT hash, created_at FROM ${table}`, [], migratorTimeout)
   const hashes = new Set(rows.map((row) => row.hash))
   const times = new Set(rows.map((row) => Number(row.created_at)))
   const latest = Math.max(...times)
+  const nameOf = (time: number) => `the migration with "when": ${time} in meta/_journal.json`
   for (const { hash, folderMillis } of migrations) {
     if (folderMillis > latest || times.has(folderMillis) || hashes.has(hash)) continue
-    const migration = `the Drizzle migration with "when": ${folderMillis} in meta/_journal.json`
-    const remedy = `to run it, generate it again, or raise that value above ${latest}`
-    const text = `${migration} is skipped, because a newer one has run; ${remedy}`
-    warnOnce('KONTIKI_SKIPPED_MIGRATION', text)
+    const record = `INSERT INTO ${table} (hash, created_at) VALUES ('${hash}', ${folderMillis})`
+    const remedy = `to run it, raise that value above ${latest}; to skip it, run ${record}`
+    throw refusal(nameOf(folderMillis), `it has not run, but a newer one has; ${remedy}`)
   }
+  const pending = migrations.filter(({ folderMillis }) => folderMillis > latest)
+  for (const [i, { sql, folderMillis }] of pending.entries()) {
+    const later = pending.slice(i + 1).flatMap((one) => one.sql)
+    for (const script of sql) checkLineEnds(nameOf(folderMillis), script, later)
+  }
+  return pending
 }
 
 /** Splits a migration, and drops COMMIT and BEGIN: `PRAGMA foreign_keys` works without them. */
