@@ -107,6 +107,40 @@ test('an insert gives each instance its own id, or none', async () => {
   })
 })
 
+test('a query runs all of its SQL, or is refused', async () => {
+  const { sequelize, names } = await openBlog()
+  const insert = (name: string) => `INSERT INTO people (name) VALUES ('${name}');`
+  await expect(sequelize.query(insert('a') + insert('b'))).rejects.toThrow('several statements')
+  await sequelize.query(`${insert('c;d')}; -- Done`)
+  await sequelize.query(`-- A comment\n${insert('e')}`)
+  await sequelize.query('-- Only a comment')
+  await sequelize.query(
+    `CREATE TRIGGER two AFTER INSERT ON notes BEGIN ${insert('f')} SELECT 1; END`,
+  )
+  expect(await names()).toEqual(['c;d', 'e'])
+})
+
+test('afterCommit runs only after the outermost transaction has committed', async () => {
+  const { db } = new Copy()
+  const { sequelize, User } = defineBlog(open(db, { holdMs: 1 }).sequelize)
+  await sequelize.sync()
+  const hooks: string[] = []
+  const transact = async (meanwhile: () => unknown) => {
+    const transaction = await sequelize.transaction()
+    await User.create({ name: `${await User.count({ transaction })}` }, { transaction })
+    transaction.afterCommit(() => hooks.push('outer'))
+    await sequelize.transaction({ transaction }, async (nested: Untyped) => {
+      nested.afterCommit(() => hooks.push('nested'))
+    })
+    await meanwhile()
+    await transaction.commit()
+  }
+  await expect(transact(() => User.create({ name: 'other' }))).rejects.toThrow('CONFLICT')
+  expect(hooks).toEqual([])
+  await transact(() => {})
+  expect(hooks).toEqual(['outer', 'nested'])
+})
+
 test("rejects with Sequelize's errors", async () => {
   const { sequelize, User, Post } = await openBlog()
   await User.create({ name: 'Ada' })

@@ -1,6 +1,7 @@
 /** Connects Sequelize 6 to a database, through the options of its constructor. */
 import type { Database } from '../../client/database.ts'
 import { SqlError } from '../../engine/errors.ts'
+import { firstWordOf } from '../../engine/sql-text.ts'
 import { type AdapterSettings, adapterSettings } from '../../session/binding.ts'
 import { checkDatabase, openSession, type Session } from '../../session/session.ts'
 import { MigrationScope } from '../migration-scope.ts'
@@ -30,6 +31,7 @@ interface Sequelize {
 interface Transaction {
   readonly connection: SequelizeConnection
   readonly parent?: Transaction
+  readonly _afterCommitHooks: unknown[]
 }
 
 /**
@@ -130,6 +132,35 @@ function nameSavepoints({ queryInterface }: Sequelize): void {
   Object.defineProperty(queryInterface, 'startTransaction', property)
 }
 
+/**
+ * Runs the hooks of `afterCommit` only after a commit. Sequelize also runs them after a failed
+ * commit, and at the end of a nested transaction, which the outer one can still undo.
+ */
+function guardCommitHooks({ queryInterface }: Sequelize): void {
+  async function value(this: object, transaction: Transaction, options: object): Promise<unknown> {
+    const { commitTransaction } = Object.getPrototypeOf(queryInterface)
+    const hooks = transaction._afterCommitHooks
+    transaction.parent?._afterCommitHooks.push(...hooks.splice(0))
+    try {
+      return await commitTransaction.call(this, transaction, options)
+    } catch (error) {
+      hooks.length = 0
+      throw error
+    }
+  }
+  const property = { value, writable: true, configurable: true }
+  Object.defineProperty(queryInterface, 'commitTransaction', property)
+}
+
+/** Sequelize would report success for SQL that begins with a comment, without running it. */
+function runCommentedSql({ dialect }: Sequelize): void {
+  dialect.Query = class extends dialect.Query {
+    override run(sql: string, params: unknown): Promise<unknown> {
+      return super.run(sql.startsWith('-- ') && firstWordOf(sql) !== '' ? ` ${sql}` : sql, params)
+    }
+  }
+}
+
 /** The calls of the query interface that copy a table, and drop the old one. */
 const rebuilds = [
   'addConstraint',
@@ -165,7 +196,9 @@ class SequelizeAdapter {
     })
     drainAfterCallbacks(sequelize)
     nameSavepoints(sequelize)
+    guardCommitHooks(sequelize)
     reportOwnIds(sequelize.dialect)
+    runCommentedSql(sequelize)
     const prepareRebuild = (transaction: Transaction | null | undefined) =>
       (transaction?.connection ?? connections.forCall()).prepareRebuild().catch((error) => {
         throw this.#toOrmError(error, 'PRAGMA foreign_keys = OFF')

@@ -24,6 +24,7 @@ interface QueryGenerator {
 
 interface Query {
   readonly options: Options
+  run(sql: string, params: unknown): Promise<unknown>
   _handleQueryResponse(statement: Counters, ...rest: unknown[]): unknown
 }
 
