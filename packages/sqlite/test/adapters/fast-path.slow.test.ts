@@ -174,7 +174,7 @@ async function callsOfTypeorm(db: Database, typeorm: Untyped): Promise<Calls> {
     },
   ]
   const entities = schemas.map((one) => new typeorm.EntitySchema({ ...one, tableName: one.name }))
-  const source: Untyped = typeormDataSource(db, typeorm, { type: 'better-sqlite3', entities })
+  const source: Untyped = typeormDataSource(db, typeorm, { entities })
   await source.initialize()
   onTestFinished(() => source.destroy())
   const users = source.getRepository('User')

@@ -55,7 +55,10 @@ describe.each([
 ])('%s', (_, moduleName, type) => {
   async function open(db: Database, options = {}, settings?: AdapterSettings): Promise<Untyped> {
     const all = { type, ...options }
-    const source: Untyped = typeormDataSource(db, libraries[moduleName], all, settings)
+    const source: Untyped = typeormDataSource(db, libraries[moduleName], all, {
+      nativeValues: false,
+      ...settings,
+    })
     onTestFinished(() => (source.isInitialized ? source.destroy() : undefined))
     return await source.initialize()
   }
@@ -353,6 +356,7 @@ test('refuses an unsupported version, and options that cannot work', () => {
   expect(() => typeormDataSource(db, version02)).toThrow('needs TypeORM 0.3 or 1')
   expect(() => typeormDataSource(db, typeorm.DataSource)).toThrow('needs TypeORM 0.3 or 1')
   expect(() => typeormDataSource(db, typeorm, { type: 'postgres' })).toThrow('the type postgres')
+  expect(() => typeormDataSource(db, typeorm, { type: 'better-sqlite3' })).toThrow('nativeValues')
   expect(() => typeormDataSource(db, typeorm, { key: 'secret' })).toThrow('option key is refused')
   expect(() => typeormDataSource(Promise.resolve(db) as never, typeorm)).toThrow('await')
 })

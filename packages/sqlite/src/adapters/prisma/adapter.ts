@@ -7,8 +7,10 @@ import type { OpenTransaction } from '../../client/transaction.ts'
 import { quotedName } from '../../engine/driver.ts'
 import { SqlError } from '../../engine/errors.ts'
 import { statementsOf } from '../../engine/sql-text.ts'
+import type { Table } from '../../engine/values.ts'
 import { adapterSettings } from '../../session/binding.ts'
-import { checkDatabase, drainStatements, openSession, type Session } from '../../session/session.ts'
+import { checkDatabase, drainStatements, openSession } from '../../session/session.ts'
+import { StoredDates } from './stored-dates.ts'
 import {
   bindForPrisma,
   type PrismaAdapterSettings,
@@ -70,22 +72,29 @@ export function prismaAdapter(db: Database, settings: PrismaAdapterSettings = {}
     throw new OptionError('timestampFormat', "must be 'iso8601' or 'unixepoch-ms'")
   }
   const session = openSession(db, ofTransactions)
-  const startTransaction = async () =>
-    toPrismaTransaction(await session.begin().catch(throwForPrisma), all)
+  const dates = new StoredDates((sql) => db.table(sql), all.timestampFormat)
+  const bind: Bind = (query) => {
+    dates.check(query)
+    return bindForPrisma(query, all)
+  }
+  const startTransaction = async () => {
+    const begun = dates.load().then(() => session.begin())
+    return toPrismaTransaction(await begun.catch(throwForPrisma), bind)
+  }
+  const runAlone = (query: PrismaQuery) => dates.load().then(() => session.table(...bind(query)))
   const executeScript = async (script: string): Promise<void> => {
     await session.tables(statementsOf(script).map((sql) => ({ sql }))).catch(throwForPrisma)
   }
   const connect = async () => ({
-    ...queryable(session, all),
+    ...queryable(runAlone),
     ...{ startTransaction, executeScript, dispose: async () => {} },
   })
   return { ...adapterInfo, connect }
 }
 
-function toPrismaTransaction(
-  transaction: OpenTransaction,
-  settings: PrismaAdapterSettings,
-): PrismaTransaction {
+type Bind = (query: PrismaQuery) => ReturnType<typeof bindForPrisma>
+
+function toPrismaTransaction(transaction: OpenTransaction, bind: Bind): PrismaTransaction {
   let hasEnded = false
   let isUndoingNested = false
   const end = (how: 'commit' | 'rollback') => {
@@ -93,8 +102,8 @@ function toPrismaTransaction(
     return transaction[how]().catch(throwForPrisma)
   }
   // Prisma's timeout does not stop a nested write, so refuse it here with Prisma's code P2028.
-  const table: Session['table'] = async (sql, params) => {
-    if (!hasEnded && !isUndoingNested) return transaction.table(sql, params)
+  const run = async (query: PrismaQuery): Promise<Table> => {
+    if (!hasEnded && !isUndoingNested) return transaction.table(...bind(query))
     const problem = hasEnded
       ? "the transaction has ended: await each of its calls, or raise Prisma's timeout"
       : 'a nested transaction has failed, and its rollback refuses the calls that run beside it'
@@ -112,7 +121,7 @@ function toPrismaTransaction(
     })
   }
   return {
-    ...queryable({ table }, settings),
+    ...queryable(run),
     // With this option, Prisma calls `commit` and `rollback` instead of sending their SQL.
     options: { usePhantomQuery: true },
     commit: () => drainStatements(transaction).then(() => end('commit')),
@@ -125,12 +134,8 @@ function toPrismaTransaction(
   }
 }
 
-function queryable(
-  session: Pick<Session, 'table'>,
-  settings: PrismaAdapterSettings,
-): PrismaQueryable {
-  const run = (query: PrismaQuery) =>
-    session.table(...bindForPrisma(query, settings)).catch(throwForPrisma)
+function queryable(execute: (query: PrismaQuery) => Promise<Table>): PrismaQueryable {
+  const run = (query: PrismaQuery) => execute(query).catch(throwForPrisma)
   return {
     ...adapterInfo,
     executeRaw: async (query) => (await run(query)).changes,

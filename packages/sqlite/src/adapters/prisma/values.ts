@@ -8,8 +8,8 @@ import { type AdapterSettings, bind, columnNames } from '../../session/binding.t
 /** The last argument of `prismaAdapter`. */
 export interface PrismaAdapterSettings extends AdapterSettings {
   /**
-   * How dates are stored. A file from Prisma 6 or earlier needs `unixepoch-ms`, because SQLite
-   * sorts every number before every text. Default: `iso8601`.
+   * How dates are stored. A file from Prisma 6 or earlier needs `unixepoch-ms`. A date is refused
+   * for a table whose first 10,000 rows have the other format. Default: `iso8601`.
    */
   readonly timestampFormat?: 'iso8601' | 'unixepoch-ms' | undefined
 }

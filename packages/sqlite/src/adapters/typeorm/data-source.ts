@@ -118,6 +118,11 @@ function createAdapter(
   checkFunctions(module, usedExports)
   const typeorm = module as Typeorm
   const options = withPlaceholders(given)
+  if (given.type === 'better-sqlite3' && settings?.nativeValues === undefined) {
+    const choice = 'true to bind numbers as that driver does (5 / 2 is 2.5), or false for integers'
+    const problem = `with the type better-sqlite3, ${name} needs nativeValues in its last argument`
+    throw new SqlError('BAD_INPUT', `${problem}: ${choice}`)
+  }
   const native = options.type === 'sqlite' ? sqlite3 : betterSqlite3
   const session = openSession(db, ofTransactions)
   const migrations = new MigrationScope(db, session, (error, sql) => {
