@@ -79,12 +79,23 @@ function builtInBinding(): Binding | null {
 function installedBinding(name: DriverName | undefined): Binding {
   const [upgrade, install] = ['use Node.js 24.12 or later', 'run: npm install better-sqlite3@12']
   if (name === 'node:sqlite') throw noDriver(`the driver node:sqlite is missing: ${upgrade}`)
-  try {
-    return load('better-sqlite3')
-  } catch (cause) {
-    if (name === undefined) throw noDriver(`no driver for SQLite: ${upgrade}, or ${install}`, cause)
-    throw noDriver(`the driver better-sqlite3 is missing: ${install}`, cause)
+  const loadInstalled = (path: string): ReturnType<typeof load> => {
+    try {
+      return load(path)
+    } catch (cause) {
+      if (name !== undefined) throw noDriver(`the driver ${name} is missing: ${install}`, cause)
+      throw noDriver(`no driver for SQLite: ${upgrade}, or ${install}`, cause)
+    }
   }
+  checkBinding(loadInstalled('better-sqlite3/package.json').version, process.versions.node)
+  return loadInstalled('better-sqlite3')
+}
+
+/** Throws if a version of better-sqlite3 would crash this version of Node.js. */
+export function checkBinding(version: string, node: string): void {
+  if (Number.parseInt(version, 10) < 13 || Number.parseInt(node, 10) >= 22) return
+  const advice = 'upgrade Node.js, or run: npm install better-sqlite3@12'
+  throw noDriver(`better-sqlite3 ${version} needs Node.js 22 or later: ${advice}`)
 }
 
 function noDriver(message: string, cause?: unknown): KontikiError<'NO_DRIVER'> {

@@ -1,18 +1,19 @@
-/** What the adapters report in warnings and errors. */
+/** What the adapters report in errors. */
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { beforeAll, expect, onTestFinished, test, vi } from 'vitest'
+import * as sqliteProxy from 'drizzle-orm/sqlite-proxy'
+import { beforeAll, expect, test } from 'vitest'
 import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { openDrizzle } from '../../src/adapters/drizzle/driver.ts'
 import { drizzle, migrate } from '../../src/drizzle.ts'
+import { checkBinding } from '../../src/engine/driver.ts'
 import { prismaAdapter } from '../../src/index.ts'
 import { Copy, newFolder } from '../copy.ts'
 
 beforeAll(async () => void (await provideDriver()), 900_000)
 
-test("Drizzle's migrate warns of a merged branch's older migration, with a remedy", async () => {
+test("Drizzle's migrate refuses a merged branch's older migration, with remedies", async () => {
   const { db } = new Copy()
-  const warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => {})
-  onTestFinished(() => warn.mockRestore())
   const deploy = (times: Record<string, number>): Promise<void> => {
     const folder = newFolder()
     const entries = Object.entries(times).map(([tag, when]) => ({ tag, when }))
@@ -24,11 +25,66 @@ test("Drizzle's migrate warns of a merged branch's older migration, with a remed
     return migrate(drizzle(db), { migrationsFolder: folder })
   }
   await deploy({ first: 1000, deployed: 3000 })
-  await deploy({ first: 1000, deployed: 3000, merged: 2000 })
+  const merged = deploy({ first: 1000, deployed: 3000, merged: 2000, next: 4000 })
+  await expect(merged).rejects.toThrow(/"when": 2000 .* refused.* above 3000/)
+  await expect(db.all('SELECT * FROM next')).rejects.toThrow('no such table')
   await deploy({ first: 1000, deployed: 3000, merged: 3001 })
-  const warnings = warn.mock.calls.map(([text]) => String(text))
-  expect(warnings).toEqual([expect.stringMatching(/"when": 2000 .* skipped.* above 3000/)])
   expect(await db.all('SELECT * FROM merged')).toEqual([])
+
+  const skipping = () => deploy({ first: 1000, old: 2500, deployed: 3000 })
+  const message = await skipping().catch((error) => error.message)
+  await db.run(/INSERT .*/.exec(message)?.[0] ?? '')
+  await skipping()
+  await expect(db.all('SELECT * FROM old')).rejects.toThrow('no such table')
+})
+
+test.each([
+  ['1.0.0-rc.6', false],
+  ['0.29.5', false],
+  ['0.30.0', true],
+  ['0.44.7', true],
+])('the version %s of Drizzle is accepted: %s', (npmVersion, isAccepted) => {
+  const load = (name: string) =>
+    (name === 'drizzle-orm/version' ? { npmVersion } : sqliteProxy) as never
+  const open = () => openDrizzle(load, new Copy().db)
+  if (isAccepted) expect(open()).toHaveProperty('$client')
+  else expect(open).toThrow('npm install drizzle-orm@0.45')
+})
+
+test('better-sqlite3 13 is refused on Node.js 20, which it would crash', () => {
+  expect(() => checkBinding('13.2.0', '20.19.0')).toThrow('npm install better-sqlite3@12')
+  checkBinding('12.11.1', '20.19.0')
+  checkBinding('13.2.0', '22.12.0')
+})
+
+test.each([
+  [undefined, 'numbers', "timestampFormat: 'unixepoch-ms'"],
+  [undefined, 'mixed', "timestampFormat: 'unixepoch-ms'"],
+  [undefined, 'strings', 1],
+  ['iso8601', 'numbers', "timestampFormat: 'unixepoch-ms'"],
+  ['unixepoch-ms', 'strings', "timestampFormat: 'iso8601'"],
+  ['unixepoch-ms', 'numbers', 1],
+  ['unixepoch-ms', 'mixed', 1],
+] as const)('Prisma with the format %s and stored %s', async (timestampFormat, table, outcome) => {
+  const [past, future] = [2020, 2100].map((year) => new Date(Date.UTC(year, 0)))
+  const tables = {
+    numbers: `(${Number(past)}), (${Number(future)})`,
+    strings: `('${past?.toISOString()}'), ('${future?.toISOString()}')`,
+    mixed: `(${Number(past)}), ('${future?.toISOString()}')`,
+  }
+  const migrations = Object.entries(tables).flatMap(([name, rows]) => [
+    `CREATE TABLE "${name.toUpperCase()}" (at DATETIME)`,
+    `INSERT INTO ${name} VALUES (NULL), ${rows}`,
+  ])
+  const adapter = await prismaAdapter(new Copy({ migrations }).db, { timestampFormat }).connect()
+  const sql = `DELETE FROM \`main\`.\`${table.toUpperCase()}\` WHERE at < ?`
+  const query = { sql, args: ['2030-01-01T00:00:00.000Z'], argTypes: [{ scalarType: 'datetime' }] }
+  const transaction = await adapter.startTransaction()
+  for (const target of [transaction, adapter]) {
+    if (outcome === 1) expect(await target.executeRaw(query)).toBe(1)
+    else await expect(target.executeRaw(query)).rejects.toThrow(outcome)
+    await transaction.rollback()
+  }
 })
 
 test("the JSON of Prisma's error names the fields of a failed constraint", async () => {

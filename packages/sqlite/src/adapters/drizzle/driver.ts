@@ -4,6 +4,7 @@ import type { BaseSQLiteDatabase } from 'drizzle-orm/sqlite-core'
 import type { drizzle as openProxy, SqliteRemoteDatabase } from 'drizzle-orm/sqlite-proxy'
 import { createPacer } from 'kontiki/internal/library'
 import type { Database } from '../../client/database.ts'
+import { SqlError } from '../../engine/errors.ts'
 import type { SqlValue, Table } from '../../engine/values.ts'
 import { type AdapterSettings, adapterSettings, bind, rowObjects } from '../../session/binding.ts'
 import {
@@ -38,6 +39,7 @@ export function openDrizzle<Schema extends Record<string, unknown>>(
   settings: AdapterSettings = {},
 ): SqliteRemoteDatabase<Schema> & { readonly $client: Database } {
   checkDatabase('drizzle', db)
+  checkDrizzleVersion(load)
   const { nativeValues = false, ...ofTransactions } = adapterSettings('drizzle', settings)
   const session = openSession(db, ofTransactions)
   const proxy = load<{ drizzle: typeof openProxy }>('drizzle-orm/sqlite-proxy').drizzle
@@ -81,6 +83,15 @@ export function openDrizzle<Schema extends Record<string, unknown>>(
   orm.transaction = (...all) => runIn(new DrizzleTransaction(() => session.begin()))(...all)
   sessionsByOrm.set(orm, session)
   return Object.assign(orm, { $client: db })
+}
+
+/** The driver `sqlite-proxy` has another interface in Drizzle 1, and before 0.30. */
+function checkDrizzleVersion(load: ModuleLoader): void {
+  const { npmVersion } = load<{ npmVersion: string }>('drizzle-orm/version')
+  const [major, minor = 0] = npmVersion.split('.').map(Number)
+  if (major === 0 && minor >= 30) return
+  const problem = `the adapter needs Drizzle 0.30 to 0.45, and this is version ${npmVersion}`
+  throw new SqlError('BAD_INPUT', `${problem}: run npm install drizzle-orm@0.45`)
 }
 
 /** Makes `all` and `get` return raw SQL rows as objects, as Drizzle's other drivers do. */
