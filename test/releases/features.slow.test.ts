@@ -1,7 +1,6 @@
 /** When a cluster activates Kontiki's own features: if it is new, and during an upgrade. */
 import * as sqlite from '@kontiki/sqlite'
 import * as kontiki from 'kontiki'
-import { lastRelease } from 'kontiki/internal/base/versions.js'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { provideDriver } from '../../scripts/sqlite/driver.ts'
 import { waitFor } from '../harness/waiting.ts'

@@ -21,7 +21,7 @@ export interface ReplayRecord {
    * clock, or one of an accepted change. It becomes true when the members agree again.
    */
   readonly isBinding: boolean
-  /** The `runtimeId` of the process that made the record; null in a record of release 0.5.0. */
+  /** The `runtimeId` of the process that made the record; null if a stored record lacks it. */
   readonly runtime: number | null
 }
 
@@ -30,7 +30,7 @@ export const recordedStatesMax = 16
 
 const version = 1
 
-/** The runtime is stored like a digest, under a key that no state has. Release 0.5.0 ignores it. */
+/** The runtime is stored like a digest, under a key that no state has. */
 const runtimeKey = 2 ** 32
 
 /** A pair with this key marks a binding record. Releases up to 0.10.0 ignore it. */
