@@ -181,12 +181,7 @@ export const errorAdvice: Readonly<Record<string, Advice>> = {
 }
 
 export const processWarnings: Advice = {
-  KONTIKI_IGNORED_OPTION: `A call has an option without effect, such as a misspelled one. The
-    warning suggests the nearest name.`,
-  KONTIKI_TTL_IN_SECONDS: `A numeric \`ttl\`, or a time of a queue, looks like milliseconds, but
-    means seconds. Write it with a unit, as in \`'60s'\`.`,
-  KONTIKI_BAD_VALUE: `\`watch\` or \`observe\` has left out a value that cannot be decoded or
-    fails its check. Correct the key that the warning names, or pass \`onError\`.`,
+  KONTIKI_IGNORED_OPTION: `A setting has no effect. The warning names it.`,
   KONTIKI_TASK_INTERRUPTED: `A shutdown or a crash has interrupted the run of a task. See
     [a job that must finish](../guide/tasks.md#a-job-that-must-finish).`,
   KONTIKI_TASK_OVERRUN: `The run of a task takes longer than a slot. See
@@ -194,9 +189,9 @@ export const processWarnings: Advice = {
   KONTIKI_JOB_FAILED: `An attempt at a job has failed, or the store refuses a worker. Pass
     \`onError\` to \`work\` to receive each such error.`,
   KONTIKI_JOB_RESULT_DROPPED: `A job's handler has returned a value that is not plain JSON, or is
-    too large. The job is done, but has no result. Return plain JSON, or nothing.`,
-  KONTIKI_JOBS_KEPT_BRIEFLY: `The store is short of space, so a queue keeps its done jobs for
-    less time than \`keep\`. Lower that setting, delete keys, or raise the quota.`,
+    too large. The job is done, and has a \`resultError\`. Return plain JSON, or nothing.`,
+  KONTIKI_JOBS_KEPT_BRIEFLY: `The store is short of space, so a queue keeps done jobs with
+    generated ids for less time than \`keep\`. Lower it, delete keys, or raise the quota.`,
   KONTIKI_ELECTION_BLOCKED: `The store is full, so \`election.run\` waits for space. Delete keys, or
     raise the quota.`,
   KONTIKI_JOB_OVERRUN: `A job's handler has run for more than five minutes. Cancel the job if it
@@ -249,9 +244,6 @@ export const processWarnings: Advice = {
   KONTIKI_HIDDEN_SQL: `A comment in a migration hides the SQL after it, because its line ends with
     CR alone. Use LF. If a database has already run that migration, keep its text, and add a
     migration with the hidden SQL.`,
-  KONTIKI_INTERNAL_KEYS_DELETED: `The program deletes a prefix that includes the keys of tasks,
-    queues or channels, such as the empty prefix. Give your own keys a longer prefix, and delete
-    only that.`,
   KONTIKI_ASSERTION_FAILED: `Kontiki has found a bug in its own code. The call or the server that
     met it has failed. Report the warning with its stack, and restart the process.`,
   KONTIKI_UNKNOWN_SQLITE: `Kontiki does not understand the bytecode of this version of SQLite, so

@@ -41,7 +41,7 @@ export const keyCases: Cases<Store> = {
       { ttl: 0 },
       { ttl: 'soon' },
       { signal: undefined },
-      { unknown: 1 },
+      { unknown: undefined },
     ]
     return inTurn(...all.map((settings) => () => store.put(key, 1, settings as object)))
   },

@@ -57,7 +57,11 @@ export const lockCases: Cases<Store> = {
       long,
     ),
   'a lock is released from outside'(store, key) {
-    const release = AsyncResource.bind(() => store.delete({ prefix: key }))
+    const release = AsyncResource.bind(async () => {
+      for await (const lock of store.entries({ prefix: key }, { internal: true })) {
+        await store.delete(lock.key)
+      }
+    })
     return outcome(() =>
       store.lock(
         key,
@@ -69,9 +73,9 @@ export const lockCases: Cases<Store> = {
       ),
     )
   },
-  async 'retry of an action that deletes its own lock'(store, key) {
+  async 'retry of an action that deletes the prefix of its lock'(store, key) {
     let runs = 0
-    const action = () => (++runs === 3 ? fail() : store.delete({ prefix: key }))
+    const action = () => (++runs === 3 ? fail() : store.delete({ prefix: key }).then(() => 'ends'))
     const result = await outcome(() => store.retry(() => store.lock(key, action, long)))
     return { result, runs }
   },

@@ -1,4 +1,4 @@
-/** Process warnings about mistakes that must not stop a running program. */
+/** Process warnings about conditions that harm no data. */
 import { inspect } from 'node:util'
 import { onFailedAssertion } from '../base/assert.ts'
 import { printable } from '../base/printable.ts'

@@ -17,6 +17,7 @@ export type { GuardSettings } from './guard.ts'
 export { certifiedUser, StoreGuard } from './guard.ts'
 export { parseTtl } from './keys/expiring.ts'
 export type {
+  DeleteSettings,
   EntriesSettings,
   IncrementSettings,
   Keys,

@@ -82,6 +82,7 @@ export const codes = {
   expire: 22,
   users: 23,
   transactionBatch: 24,
+  dataDeletion: 25,
 } as const
 
 /** The trailing byte that marks a query `withExpiries`. All releases reject it in a command. */
@@ -203,9 +204,13 @@ function decodeRequest(bytes: Uint8Array, isQuery: boolean): Request | null {
   return reader.isComplete ? request : null
 }
 
+function codeOf(request: Request): number {
+  if (request.kind === 'transaction' && request.isLax) return codes.laxTransaction
+  return request.kind === 'delete' && request.onlyData ? codes.dataDeletion : codes[request.kind]
+}
+
 function writeRequest(writer: ByteWriter, request: Request): void {
-  const isLax = request.kind === 'transaction' && request.isLax === true
-  writer.byte(isLax ? codes.laxTransaction : codes[request.kind])
+  writer.byte(codeOf(request))
   switch (request.kind) {
     case 'put':
       writePut(writer, request)
@@ -393,6 +398,13 @@ function readOperation(reader: ByteReader, code: number, depthLeft: number): Ope
       return readRange(reader)
     case codes.delete:
       return { kind: 'delete', keys: readKeys(reader), withPrevious: readFlag(reader) }
+    case codes.dataDeletion:
+      return {
+        kind: 'delete',
+        keys: readKeys(reader),
+        withPrevious: readFlag(reader),
+        onlyData: true,
+      }
     case codes.transaction: {
       if (depthLeft === 0) break
       const conditions = readList(reader, () => readCondition(reader))

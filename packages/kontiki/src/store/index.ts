@@ -20,6 +20,7 @@ export {
 } from './encoding.ts'
 export { expiryFeature } from './expiries.ts'
 export { asksForTimestamp } from './expiry-clock.ts'
+export * from './internal-keys.ts'
 export { checkpointsFeature } from './lease-checkpoints.ts'
 export { quotaShares, type Shortage, shortageOf, shortageTexts } from './quota-warnings.ts'
 export { isPlainRange } from './ranges.ts'

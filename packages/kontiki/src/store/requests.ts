@@ -141,6 +141,8 @@ export interface DeleteRequest {
   readonly keys: KeyRange
   /** Returns the deleted keys. */
   readonly withPrevious: boolean
+  /** Leaves the internal keys (internal-keys.ts). It needs the feature `dataDeletions`. */
+  readonly onlyData?: true
 }
 
 /**

@@ -36,6 +36,7 @@ import { describeCommand } from './describe.ts'
 import { decodeStoreCommand, decodeStoreQuery } from './encoding.ts'
 import { Expiries, expiryBytes, expiryFeature } from './expiries.ts'
 import type { ExpiryClock } from './expiry-clock.ts'
+import { dataDeletionsFeature, isLockKey, isReserved, needsDataDeletions } from './internal-keys.ts'
 import { leafKeysMax } from './key-index.ts'
 import { KeySpace } from './key-space.ts'
 import { LeaderClocks } from './leader-clocks.ts'
@@ -131,7 +132,7 @@ const establishedFeatures = [
  */
 const storeFeatures: Features = {
   version: 1,
-  names: [...establishedFeatures, checkpointsFeature].sort(),
+  names: [...establishedFeatures, checkpointsFeature, dataDeletionsFeature].sort(),
 }
 
 /** The features that are active in an empty store. They never change. */
@@ -514,6 +515,10 @@ export class StoreMachine implements ByteMachine {
     { term, index }: Context,
     pace: Pace,
   ): Steps<ListedResult> {
+    // Release 0.10.0 cannot decode such a command, so its timestamp must expire no keys.
+    if (needsDataDeletions(command) && !this.features.has(dataDeletionsFeature)) {
+      return refusal('malformed')
+    }
     const isValid = hasTimestampPrefix(entry)
       ? yield* this.#applyTimestamp(entry, command)
       : !needsTimestamp(command)
@@ -625,6 +630,7 @@ export class StoreMachine implements ByteMachine {
     if (part.kind === 'put') return this.#put(part)
     if (part.kind === 'branch' || part.keys.kind !== 'key') return null
     if (part.kind === 'range' ? !isPlainCurrentRead(part) : part.withPrevious) return null
+    if (part.kind === 'delete' && part.onlyData) return null
     const current = this.#keySpace.existing(this.#keySpace.latest(part.keys.key))
     if (part.kind === 'range') return this.#rangeOf(current, this.#commandRevision)
     if (current !== 0) this.#deleteKey(part.keys.key, current)
@@ -900,17 +906,23 @@ export class StoreMachine implements ByteMachine {
     }
   }
 
-  *#delete({ keys, withPrevious }: DeleteRequest, pace: Pace): Steps<ListedResult> {
+  *#delete({ keys, withPrevious, onlyData }: DeleteRequest, pace: Pace): Steps<ListedResult> {
     const { records } = this.#keySpace
     const previous = new Selection()
+    let deleted = 0
     const visit = (address: Address): boolean => {
       const key = records.key(address)
+      const hasLease = records.leaseId(address) !== 0n
+      if (onlyData && (isReserved(key) || (hasLease && isLockKey(records.entry(address))))) {
+        return true
+      }
+      deleted += 1
       if (withPrevious) previous.add(records, address)
       this.#deleteKey(key, address)
       pace.add(workPerKeyChange + workOfBytes(key.length))
       return true
     }
-    const deleted = yield* this.#keySpace.scan(keys, this.#revision + 1, visit, true, pace)
+    yield* this.#keySpace.scan(keys, this.#revision + 1, visit, true, pace)
     this.executed.deletions += 1
     return { kind: 'delete', revision: this.#commandRevision, deleted, previous }
   }

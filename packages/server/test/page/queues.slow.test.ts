@@ -125,7 +125,9 @@ test('old jobs are a fault, but a pause and failed jobs are only reported', asyn
 
 test('the running jobs of a crashed worker are reported', async () => {
   const { member, store, health } = await open()
-  await store.put(new TextDecoder().decode(new QueueKeys('mails').of('running', '1')), 'gone/1')
+  await store.put(new TextDecoder().decode(new QueueKeys('mails').of('running', '1')), 'gone/1', {
+    internal: true,
+  })
   const reads = member.server.status().reads
   expect((await health()).findings).toContainEqual(expect.objectContaining({ queue: 'mails' }))
   expect(member.server.status().reads).toBe(reads)

@@ -58,8 +58,12 @@ test('a task that has moved to a later time that has passed is not overdue', asy
   const { store, task } = await open()
   const year = new Date().getUTCFullYear()
   const old = { schedule: '0 0 1 1 *', timeZone: 'UTC', firstAt: Date.UTC(year, 0, 1) }
-  await store.put('every/moved', new Date(old.firstAt).toISOString())
-  await store.put('every/moved:status', { ...old, running: null, last: null, failures: 0 })
+  await store.put('every/moved', new Date(old.firstAt).toISOString(), { internal: true })
+  await store.put(
+    'every/moved:status',
+    { ...old, running: null, last: null, failures: 0 },
+    { internal: true },
+  )
   void store.every('moved', '1 0 0 1 1 *', () => {})
   expect(await task('moved', ({ schedule }) => schedule !== old.schedule)).toMatchObject({
     nextAt: Date.UTC(year + 1, 0, 1, 0, 0, 1),
@@ -75,12 +79,20 @@ test('tasks of earlier releases, removed tasks and foreign keys are told apart',
   const status = { schedule: '1h', timeZone: null, firstAt: 0, running: null, last: null }
   const crashed = { lock: 1, slotAt, beganAt: slotAt, instance: { host: 'web-1', pid: 7 } }
   for (const name of ['earlier', 'removed', 'invalid']) {
-    await store.put(`every/${name}`, new Date(slotAt).toISOString())
+    await store.put(`every/${name}`, new Date(slotAt).toISOString(), { internal: true })
   }
-  await store.put('every/removed:status', { ...status, running: crashed, failures: 2 })
-  await store.put('every/invalid:status', { ...status, schedule: '* x', failures: 0 })
+  await store.put(
+    'every/removed:status',
+    { ...status, running: crashed, failures: 2 },
+    { internal: true },
+  )
+  await store.put(
+    'every/invalid:status',
+    { ...status, schedule: '* x', failures: 0 },
+    { internal: true },
+  )
   for (const key of ['every/%', 'every/', 'every/data', 'every/data:status'])
-    await store.put(key, 1)
+    await store.put(key, 1, { internal: true })
   expect(await task('earlier')).toMatchObject({ schedule: null, last: { outcome: 'unknown' } })
   expect(await task('invalid')).toMatchObject({ nextAt: null, isOverdue: false })
   expect(await task('removed')).toMatchObject({
@@ -99,12 +111,12 @@ test('tasks of earlier releases, removed tasks and foreign keys are told apart',
 
 test('a run that outlasts its slot is a fault', async () => {
   const { store, call } = await open()
-  await store.put('every/hung', new Date(0).toISOString())
-  await store.put('every/hung/1', '')
+  await store.put('every/hung', new Date(0).toISOString(), { internal: true })
+  await store.put('every/hung/1', '', { internal: true })
   const lock = (await store.get('every/hung/1'))?.createRevision
   const running = { lock, slotAt: 0, beganAt: 0, instance: { host: 'web-1', pid: 7 } }
   const status = { schedule: '1h', timeZone: null, firstAt: 0, running, last: null, failures: 0 }
-  await store.put('every/hung:status', status)
+  await store.put('every/hung:status', status, { internal: true })
   const finding = await waitFor('the task has a finding', async () => {
     return (await call('health', { after: 0 })).findings.find(({ task }) => task === 'hung')
   })

@@ -141,7 +141,7 @@ export class OperatorActions implements Workload {
       marks.hit(`key of a ${life === lives[0] ? 'holder' : 'waiter'} deleted by the operator`)
     }
     if (kind === 'delete') await store.delete(life.key, settings)
-    else if (kind === 'delete all') await store.delete({ prefix }, settings)
+    else if (kind === 'delete all') await store.delete({ prefix }, { ...settings, internal: true })
     else if (kind === 'compact') {
       const revision = history.changes.at(-1)?.revision ?? 1
       await connection.propose({ kind: 'compact', revision }, settings)

@@ -220,8 +220,12 @@ test('the stored format is readable, and a foreign value is an error', async () 
   const { ada } = open()
   const key = '_kontiki/channels/a%2Fb/v1'
   const subscription = ada.channel('a/b').subscribe()
-  const { revision } = await ada.put(key, { sentAt: 1, seenRevision: 1, messages: ['x', 'y'] })
-  await ada.put(key, null)
+  const { revision } = await ada.put(
+    key,
+    { sentAt: 1, seenRevision: 1, messages: ['x', 'y'] },
+    { internal: true },
+  )
+  await ada.put(key, null, { internal: true })
   expect((await subscription.next()).value).toEqual({ id: `${revision}-0`, message: 'x' })
   expect((await subscription.next()).value).toEqual({ id: `${revision}`, message: 'y' })
   await expect(subscription.next()).rejects.toThrow(/publish has not written/)

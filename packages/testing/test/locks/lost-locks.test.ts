@@ -5,6 +5,8 @@ import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { SimulatedProgram } from '../../src/simulated-program.ts'
 import { hold, open } from './lock-holders.ts'
 
+const internal = { internal: true }
+
 function silenceWatches() {
   const watches = vi.spyOn(ConnectionWatches.prototype, 'changed')
   onTestFinished(() => watches.mockRestore())
@@ -29,14 +31,15 @@ describe('a lost lock', () => {
   test.each([['b'], [['a', 'b']]])('rejects if no watch has reported it: %j', async (names) => {
     silenceWatches()
     const { ada, bob } = open()
-    const call = ada.lock(names, () => bob.delete({ prefix: 'b/' }))
+    const call = ada.lock(names, () => bob.delete({ prefix: 'b/' }, internal))
     await expect(call).rejects.toMatchObject({ name: 'LockLostError', outcome: 'applied' })
   })
 
   test('leaves the error of its action unchanged', async () => {
     const { ada, bob } = open()
     const failure = new Error('no invoices')
-    const action = () => bob.delete({ prefix: 'job/' }).then(() => Promise.reject(failure))
+    const action = () =>
+      bob.delete({ prefix: 'job/' }, internal).then(() => Promise.reject(failure))
     await expect(ada.lock('job', action)).rejects.toBe(failure)
   })
 
@@ -44,7 +47,8 @@ describe('a lost lock', () => {
     silenceWatches()
     const { ada, bob } = open()
     let runs = 0
-    const action = async () => (++runs % 2 === 1 ? await bob.delete({ prefix: 'job/' }) : runs)
+    const action = async () =>
+      ++runs % 2 === 1 ? await bob.delete({ prefix: 'job/' }, internal) : runs
     expect(await ada.retry(() => ada.lock('job', action))).toBe(2)
     expect(await ada.election('job').run(action)).toBe(4)
   })
@@ -183,24 +187,6 @@ describe('an action that deletes the prefix of its own lock', () => {
     await ada.election('cart').run(async () => ++runs === 1 && ada.delete(all))
     expect(runs).toBe(1)
   })
-
-  test.each(['another holder follows', 'it was lost before', 'it sees the loss'])(
-    'rejects, and is not repeated, if %s',
-    async (event) => {
-      const { ada, bob } = open()
-      let runs = 0
-      const action = async ({ isHeld }: LockHandle) => {
-        if (++runs > 1) return
-        if (event === 'it was lost before') await bob.delete(all)
-        await ada.put('cart/draft', 1)
-        await ada.delete(all)
-        if (event === 'another holder follows') await bob.lock('cart', () => {})
-        while (event === 'it sees the loss' && isHeld()) await ada.sleep(10)
-      }
-      const call = ada.retry(() => ada.lock('cart', action))
-      await expect(call).rejects.toMatchObject({ code: 'LOCK_LOST' })
-    },
-  )
 })
 
 describe('a jump of the wall-clock time', () => {

@@ -109,7 +109,7 @@ test('an operator finds each queue, its workers and its oldest due job', async (
   const names = ['a-b', 'a/b', 'a', 'ä'].sort()
   for (const name of names) await eve.queue(name).add(1, { delay: '1h' })
   for (const key of ['flat', '%/1', '%/2', `${'n'.repeat(257)}/v1/a`, 'a/v2/x']) {
-    await eve.put(`_kontiki/queues/${key}`, 1)
+    await eve.put(`_kontiki/queues/${key}`, 1, { internal: true })
   }
   await eve.queue('a').counts()
   const connection = asked.mock.contexts.at(-1) as StoreConnection

@@ -139,7 +139,7 @@ test('a worker refuses the layout of a later release', async () => {
   const onError = vi.fn()
   void ada.queue('q').work(() => {}, { onError })
   await cluster.run(1500)
-  await eve.put('_kontiki/queues/q/v1/work-layout', 2)
+  await eve.put('_kontiki/queues/q/v1/work-layout', 2, { internal: true })
   expect((await queue.get((await queue.add(1)).id, { wait: 5 }))?.state).toBe('waiting')
   expect(String(onError.mock.calls)).toMatch('upgrade this worker')
 })

@@ -166,15 +166,16 @@ test('a damaged key fails only its own job, and a worker outlives its key', asyn
   const { cluster, ada, eve, queue } = open()
   const raw = eve.typed(prefix, textCodec)
   for (const id of ['damaged', 'deleted', 'good']) await queue.add(id, { id })
-  await raw.put('jobs/damaged', '{"input": tru')
+  await raw.put('jobs/damaged', '{"input": tru', { internal: true })
   await raw.delete('jobs/deleted')
-  for (const key of ['waiting/3/x', 'waiting/9/x', 'running/x', 'wrong']) await raw.put(key, '?')
+  for (const key of ['waiting/3/x', 'waiting/9/x', 'running/x', 'wrong'])
+    await raw.put(key, '?', { internal: true })
   void ada.queue('q').work((input) => input)
   expect(await queue.get('good', { wait: 5 })).toMatchObject({ state: 'done' })
   expect(await all(queue.jobs('failed'))).toMatchObject([{ id: 'damaged', error: /not valid/ }])
   expect((await raw.get('failed/damaged'))?.value).toBe('{"input": tru')
   expect([await queue.retry('damaged'), await queue.cancel('damaged')]).toEqual([false, true])
-  await eve.delete({ prefix: '' })
+  await eve.delete({ prefix: '' }, { internal: true })
   await queue.add(1)
   await cluster.run(1000)
   expect(await queue.counts()).toEqual({ ...none, done: 1 })
@@ -213,7 +214,8 @@ const stored = {
 
 test('the jobs of version 1 are read and run', async () => {
   const { cluster, ada, eve, queue } = open()
-  for (const [key, value] of Object.entries(stored)) await eve.put(prefix + key, value)
+  for (const [key, value] of Object.entries(stored))
+    await eve.put(prefix + key, value, { internal: true })
   expect(await queue.counts()).toEqual({ waiting: 1, running: 1, done: 1, failed: 1 })
   expect(await queue.get('w/1')).toEqual({
     ...{ id: 'w/1', state: 'waiting', attempt: 1, priority: 'low', dueAt: 1000 },

@@ -5,7 +5,11 @@ import { numbers, open } from './queues.ts'
 
 test('a worker behind 10,000 others sees a resume between its pages', async () => {
   const { ada, queue } = open()
-  await Promise.all(numbers(10_000).map((n) => ada.put(`_kontiki/queues/q/v1/workers/!${n}`, '')))
+  await Promise.all(
+    numbers(10_000).map((n) =>
+      ada.put(`_kontiki/queues/q/v1/workers/!${n}`, '', { internal: true }),
+    ),
+  )
   await queue.pause()
   const { ask } = StoreConnection.prototype
   const spy = vi.spyOn(StoreConnection.prototype, 'ask')

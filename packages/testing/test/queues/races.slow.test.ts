@@ -193,7 +193,7 @@ test('a worker that stops during a recovery leaves it to the next one at once', 
   await queue.add(1, { id: 'a', delay: '1h' })
   void bob.queue('q').work(() => {}, { attempts: 1 })
   await cluster.run(500)
-  await eve.put('_kontiki/queues/q/v1/running/a', 'lost/1+')
+  await eve.put('_kontiki/queues/q/v1/running/a', 'lost/1+', { internal: true })
   intercept(0, hang)
   void ada.queue('q').work(hang)
   await cluster.run(500)

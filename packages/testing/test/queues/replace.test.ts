@@ -231,9 +231,9 @@ test('an attempt of a worker of 0.4.0 is cancelled, and the new input runs', asy
   const raw = eve.typed('_kontiki/queues/q/v1/', jsonCodec())
   // The claims of that release have no mark.
   const claim = 'old/1'
-  await raw.put('workers/old', '')
-  await raw.put('jobs/page', { lane: 3, time: 1, attempt: 0, input: 1 })
-  await raw.put('running/page', claim)
+  await raw.put('workers/old', '', { internal: true })
+  await raw.put('jobs/page', { lane: 3, time: 1, attempt: 0, input: 1 }, { internal: true })
+  await raw.put('running/page', claim, { internal: true })
   expect(await queue.add(2, page)).toEqual({ id: 'page', added: true })
   expect(await queue.counts()).toEqual({ ...none, waiting: 1 })
   expect((await raw.get('workers/old'))?.value).toBe(claim)

@@ -267,11 +267,11 @@ test('a slow job leaves no slot idle, of its own worker or of another', async ()
 test('a living worker recovers its own claim that old data has brought back', async () => {
   const { ada, bob, eve, queue } = open()
   const [record, claim] = ['jobs', 'running'].map((folder) => `_kontiki/queues/q/v1/${folder}/a`)
-  const old: { put: string; value: unknown }[] = []
+  const old: { put: string; value: unknown; internal: true }[] = []
   const handle = async (_: unknown, { attempt }: JobRun) => {
     if (attempt > 1) return
     for (const put of [record, claim] as string[])
-      old.push({ put, value: (await ada.get(put))?.value })
+      old.push({ put, value: (await ada.get(put))?.value, internal: true })
   }
   void ada.queue('q', { keep: false }).work(handle, { backoff: 0, onError: () => {} })
   await queue.add(null, { id: 'a' })

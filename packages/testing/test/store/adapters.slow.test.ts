@@ -183,7 +183,7 @@ describe('a session store', () => {
       createSession = (_request: unknown, data: object) => ({ ...data, id: 'id' })
     }
     const sessions = expressSessionStore({ Store }, ada)
-    const save = promisify(sessions.set)
+    const save = promisify<string, object, void>(sessions.set)
     const stored = async (id: string) => (await ada.get(`sessions/${id}`))?.value
     const created = { id: 'id', user: 'ada' }
     await save('id', created)

@@ -68,7 +68,7 @@ describe('a lock', () => {
     const { cluster, ada, bob, eve, operator } = open()
     const holders = [ada, bob, eve].map((store) => hold(store))
     await cluster.run(1000)
-    await operator.delete({ prefix: 'job/' })
+    await operator.delete({ prefix: 'job/' }, { internal: true })
     await cluster.run(1000)
     expect(holders.filter(({ lock }) => lock?.signal.aborted === false)).toHaveLength(1)
   })
@@ -80,7 +80,7 @@ describe('a lock', () => {
     const { cluster, ada, operator } = open()
     const holder = hold(ada, '3s')
     await cluster.until(() => holder.lock !== null)
-    await operator.delete({ prefix: 'job/' })
+    await operator.delete({ prefix: 'job/' }, { internal: true })
     await cluster.run(1100)
     expect(holder.lock?.signal.aborted).toBe(true)
   })
@@ -338,7 +338,7 @@ describe('a periodic task', () => {
     ['ignores a record from a clock that was further ahead', 70_000, 0],
   ])('%s', async (_, recordMs, firstRun) => {
     const { cluster, ada } = open()
-    await ada.put('every/task', new Date(recordMs).toISOString())
+    await ada.put('every/task', new Date(recordMs).toISOString(), { internal: true })
     const seen = repeat(ada)
     await cluster.run(firstRun * 10_000 + 5000)
     expect(seen).toEqual({ runs: [firstRun], missed: [] })

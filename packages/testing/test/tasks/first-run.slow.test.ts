@@ -56,7 +56,7 @@ test.each([
   const { runAt, operator } = openService()
   const definition = { schedule: nightly, timeZone: 'UTC', firstAt: 26 * hourMs }
   const status = { running: null, last: null, failures: 0, ...definition, ...fields }
-  await operator.put('every/task:status', status)
+  await operator.put('every/task:status', status, { internal: true })
   expect(await runAt(hour)).toEqual(runs)
   expect(await runAt(56)).toEqual([50])
 })
@@ -142,6 +142,7 @@ test.each([
 
 test('an invalid stored schedule does not stop the task', async () => {
   const { runAt, operator } = await openAfterFirstRun()
-  await operator.update('every/task:status', (status) => ({ ...Object(status), schedule: '* x' }))
+  const status = Object((await operator.get('every/task:status'))?.value)
+  await operator.put('every/task:status', { ...status, schedule: '* x' }, { internal: true })
   expect(await runAt(27)).toEqual([26])
 })

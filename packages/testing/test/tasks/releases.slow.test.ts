@@ -9,7 +9,7 @@ async function everyOfEarlierRelease(store: SimulatedStore, now: () => number, r
       const slot = now() - (now() % 10_000)
       const last = await store.get('every/task')
       if (last !== null && Date.parse(last.value as string) >= slot) return
-      await store.put('every/task', new Date(slot).toISOString())
+      await store.put('every/task', new Date(slot).toISOString(), { internal: true })
       ran.push(slot)
     })
     // It is the first to ask in every other slot.

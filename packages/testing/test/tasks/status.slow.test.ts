@@ -13,7 +13,7 @@ function open() {
     const entry = await operator.get('every/task:status')
     return entry && decodeTaskStatus(entry.value)
   }
-  const request = () => operator.put('every/task:request', Buffer.from('{}'))
+  const request = () => operator.put('every/task:request', Buffer.from('{}'), { internal: true })
   return { cluster, ada, bob, eve, operator, status, request }
 }
 
@@ -164,7 +164,7 @@ test.each(['', 'null', '[]', '{"schedule":"1h","firstAt":0,"failures":0,"running
   'the status %j is replaced',
   async (value) => {
     const { cluster, ada, operator, status } = open()
-    await operator.put('every/task:status', Buffer.from(value))
+    await operator.put('every/task:status', Buffer.from(value), { internal: true })
     expect(await status()).toBe(null)
     void ada.every('task', '1h', () => 7)
     await cluster.run(2000)
@@ -174,7 +174,7 @@ test.each(['', 'null', '[]', '{"schedule":"1h","firstAt":0,"failures":0,"running
 
 test('a record that an operator has overwritten with text does not stop the task', async () => {
   const { cluster, ada, operator } = open()
-  await operator.put('every/task', Buffer.from('no JSON'))
+  await operator.put('every/task', Buffer.from('no JSON'), { internal: true })
   const runs: number[] = []
   void ada.every('task', 10, ({ time }) => runs.push(+time), quiet)
   await cluster.run(25_000)

@@ -29,7 +29,7 @@ const roundBytesMax = defineLimit('channels.roundBytesMax', 256 * 1024, 600)
 /** How long closing the store waits for unsent messages. */
 const flushTimeoutMs = 2000
 
-const writeSettings = { ttl: keyTtlMs / 1000, timeoutMs: Infinity }
+const writeSettings = { ttl: keyTtlMs / 1000, timeoutMs: Infinity, internal: true }
 
 /** A call of `publish`. */
 interface Publication {

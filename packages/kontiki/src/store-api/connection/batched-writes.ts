@@ -19,7 +19,7 @@ interface BatchSender {
   readonly client: ByteClient
   /** Called with the revision of each put. */
   answered(revision: number): void
-  resultOf(command: IncrementRequest, response: Promise<Uint8Array>): Promise<StoreResult>
+  resultOf(response: Promise<Uint8Array>): Promise<StoreResult>
 }
 
 export class BatchedWrites {
@@ -42,7 +42,7 @@ export class BatchedWrites {
   }
   readonly #sendIncrement: SendIncrement = async (command, settings) => {
     const response = this.#sender.client.propose(encoded(command), asCheap(settings))
-    const result = await this.#sender.resultOf(command, response)
+    const result = await this.#sender.resultOf(response)
     return result.kind === 'sum' ? result.sum : unexpected(result)
   }
   readonly transactions: TransactionBatches

@@ -64,17 +64,9 @@ export async function waitForChange(
   })
 }
 
-const permanentLockLosses = new WeakSet<LockLostError>()
-
-/** Marks a lock loss as permanent, so that `isTemporary` is false and the call is not retried. */
-export function markPermanent(error: LockLostError): LockLostError {
-  permanentLockLosses.add(error)
-  return error
-}
-
 /** Whether an attempt that has failed with this error can succeed later. */
 export function isTemporary(error: unknown): boolean {
-  if (error instanceof LockLostError) return !permanentLockLosses.has(error)
+  if (error instanceof LockLostError) return true
   // The command was applied, but its result is too large, and a retry would not change that.
   if (error instanceof KontikiError && error.outcome === 'applied') return false
   return error instanceof StoreError

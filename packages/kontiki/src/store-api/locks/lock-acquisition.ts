@@ -19,7 +19,6 @@ import { checkUnit } from '../connection/durations.ts'
 import type { Lease } from '../connection/lease.ts'
 import { keyCleanupTimeoutMs } from '../connection/leases.ts'
 import { LockBusyError } from '../connection/lock-errors.ts'
-import type { HeldKeys } from '../connection/own-deletions.ts'
 import { isTemporary, retryMs } from '../connection/retry.ts'
 import { StoreError } from '../protocol/errors.ts'
 import { bytesOf } from '../protocol/text.ts'
@@ -46,14 +45,12 @@ export interface LockSettings {
 }
 
 /** The locks that one `lock` call holds under one lease. `key` is that of the first lock. */
-export interface HeldLocks extends Place, HeldKeys {
+export interface HeldLocks extends Place {
   readonly lease: Lease
   /** Resolves with false if a lock was lost. In an outage, the lease's local expiry decides. */
   wasKept(): Promise<boolean>
   /** A local check, without a request: the lease is valid, and the clock has not jumped. */
   seemsKept(): boolean
-  /** Resolves with whether `revision` deleted all the keys, and no client has queued since. */
-  areUnusedSince(revision: number): Promise<boolean>
   /** With `sharesLease`, after the release: whether a key had already been deleted. */
   readonly wasGoneAtRelease: () => boolean
 }
@@ -356,20 +353,10 @@ class LockAttempt {
       key,
       revision,
       lease,
-      prefixes: this.#request.queues.map((queue) => queue.prefix),
-      deletedAt: null,
       wasKept,
       seemsKept: () => !hasJumped() && lease.isValid,
-      areUnusedSince: (deletedAt) => this.#areUnusedSince(deletedAt),
       wasGoneAtRelease: () => this.#wasGoneAtRelease,
     }
-  }
-
-  async #areUnusedSince(revision: number): Promise<boolean> {
-    const answers = [...this.#queuePlaces].map(([queue, place]) => {
-      return queue.isUnusedSince(place, revision).catch(() => false)
-    })
-    return !(await Promise.all(answers)).includes(false)
   }
 
   async #release(): Promise<boolean> {

@@ -203,21 +203,6 @@ export class LockQueue {
     }
   }
 
-  /** Resolves with whether `revision` deleted the key, and no candidate has entered since. */
-  async isUnusedSince(place: Place, revision: number): Promise<boolean> {
-    let [isDeleted, last] = [false, Infinity]
-    for (let from = { revision, skip: 0 }; from.revision <= last; ) {
-      const page = await this.#connection.ask({ kind: 'changes', keys: this.keys, from })
-      if (page.kind !== 'changes') return unexpected(page)
-      for (const change of page.changes) {
-        if (change.createRevision !== 0 && this.isCandidate(change)) return false
-        isDeleted ||= change.modRevision === revision && bytesEqual(change.key, place.key)
-      }
-      ;[from, last] = [page.next, Math.min(last, page.revision)]
-    }
-    return isDeleted
-  }
-
   /** Resolves with the revision of the store if a key exists, and otherwise with null. */
   async find({ key, revision }: Place, settings: QuerySettings): Promise<number | null> {
     const found = await this.#connection.range(queryWithoutValue(key), settings)

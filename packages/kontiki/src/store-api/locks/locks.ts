@@ -16,7 +16,7 @@ import {
 } from '../../library/index.ts'
 import type { StoreConnection } from '../connection/connection.ts'
 import { LockBusyError, LockLostError } from '../connection/lock-errors.ts'
-import { markPermanent, waitForChange, withRetry } from '../connection/retry.ts'
+import { waitForChange, withRetry } from '../connection/retry.ts'
 import { StoreError } from '../protocol/errors.ts'
 import { textOf } from '../protocol/text.ts'
 import { lazyIteration } from '../watches/interruptible.ts'
@@ -74,22 +74,15 @@ function checkAction(action: unknown): void {
   throw new OptionError('action', `must be a function; it is ${quoted(action)}`)
 }
 
-const usageKey = Symbol('use')
-
-/** The lease of a lock handle, and whether the action has read `signal` or called `isHeld`. */
-interface HandleUsage {
-  readonly lease: HeldLocks['lease']
-  checksForLoss: boolean
-}
+const leaseKey = Symbol('lease')
 
 /**
  * The lazy `signal` getter, shared by all lock handles. V8 would put a getter per handle in the old
  * generation, where it would keep the lock's objects alive until a full garbage collection.
  */
 const lazySignalProperty: PropertyDescriptor = {
-  get(this: { [usageKey]: HandleUsage }): AbortSignal {
-    this[usageKey].checksForLoss = true
-    return this[usageKey].lease.signal
+  get(this: { [leaseKey]: HeldLocks['lease'] }): AbortSignal {
+    return this[leaseKey].signal
   },
   set(value: unknown) {
     Object.defineProperty(this, 'signal', { value, writable: true })
@@ -98,15 +91,11 @@ const lazySignalProperty: PropertyDescriptor = {
   configurable: true,
 }
 
-function handleFor(
-  { revision, lease }: HeldLocks,
-  use: HandleUsage = { lease, checksForLoss: false },
-): LockHandle {
-  const isHeld = (): boolean => {
-    use.checksForLoss = true
-    return lease.isValid
-  }
-  const handle = Object.defineProperty({ fencingToken: revision, isHeld }, usageKey, { value: use })
+function handleFor({ revision, lease }: HeldLocks): LockHandle {
+  const isHeld = (): boolean => lease.isValid
+  const handle = Object.defineProperty({ fencingToken: revision, isHeld }, leaseKey, {
+    value: lease,
+  })
   return Object.defineProperty(handle, 'signal', lazySignalProperty) as LockHandle
 }
 
@@ -141,21 +130,13 @@ async function acquireAndRun<Result>(
     throw withSubject(error, `lock ${names.map(quoted).join(', ')}`)
   }
   onAcquired?.()
-  const use: HandleUsage = { lease: held.lease, checksForLoss: false }
   const { result, seemsKept } = await connection.leases.holding(held.lease, async () => {
-    const result = await connection.ownDeletions.during(held, () => action(handleFor(held, use)))
-    if (held.deletedAt !== null) {
-      const mayHaveStopped = use.checksForLoss && !held.lease.isValid
-      return { result, seemsKept: !mayHaveStopped && (await held.areUnusedSince(held.deletedAt)) }
-    }
+    const result = await action(handleFor(held))
     // While the lease is valid, no extra read is needed: the release checks that the keys exist.
     return { result, seemsKept: held.seemsKept() || (await held.wasKept()) }
   })
   if (seemsKept && !held.wasGoneAtRelease()) return result
-  if (held.deletedAt === null) throw new LockLostError(names, result)
-  if (seemsKept) return result
-  // Do not retry: the action has deleted its own lock's key, and would do so again.
-  throw markPermanent(new LockLostError(names, result))
+  throw new LockLostError(names, result)
 }
 
 /** Runs an action with a lock. The action receives its key and lease, and handles their loss. */
@@ -267,10 +248,9 @@ export class Election {
       const outcome = await withAnySignal([lease.signal, known.signal], (signal) => {
         return this.#connection.leases.holding(lease, async () => {
           try {
-            const run = () => action({ ...handleFor(held), signal })
-            const result = await this.#connection.ownDeletions.during(held, run)
+            const result = await action({ ...handleFor(held), signal })
             if (lease.signal.aborted) return null
-            if (held.deletedAt !== null || (await held.wasKept())) return { result }
+            if (await held.wasKept()) return { result }
           } catch (error) {
             if (lease.isValid) throw error
           }
