@@ -261,9 +261,23 @@ test('a raw query of Drizzle that has never run fails the transaction', async ()
     ofDrizzle(tx).add(1, -30)
     tx.run(addSql(2, 30))
   })
-  await expect(half).rejects.toThrow('has not awaited a raw query')
+  await expect(half).rejects.toThrow('has not awaited a query')
   await drizzleOn(db).transaction((tx: Untyped) => tx.run(addSql(2, 1)))
   expect(await balancesOf(db)).toEqual([100, 101])
+})
+
+test("Drizzle's findFirst must be awaited", async () => {
+  const db = open()
+  const orm = drizzle(db, { schema: { accounts } })
+  const payIfFound = (find: (query: Untyped) => Untyped) =>
+    orm.transaction(async (tx) => {
+      const [found] = await find(tx.query.accounts.findFirst({ where: eq(accounts.id, 9) }))
+      await ofDrizzle(tx).add(found ? 1 : 2, 30)
+    })
+  await expect(payIfFound((query) => [query])).rejects.toThrow('has not awaited a query')
+  await payIfFound(async (query) => [await query])
+  await payIfFound(async (query) => [await query.prepare().execute()])
+  expect(await balancesOf(db)).toEqual([100, 160])
 })
 
 test('synchronous nested transactions of Drizzle keep their place among statements', async () => {
@@ -292,7 +306,7 @@ test('a callback of Drizzle that awaits must not leave a raw query unused', asyn
     (tx: Untyped) => tx.get(read),
     (tx: Untyped) => tx.all(`${addSql(1, -30)} RETURNING id`),
   ])
-    await expect(transact(build)).rejects.toThrow('has not awaited a raw query')
+    await expect(transact(build)).rejects.toThrow('has not awaited a query')
   expect(await balancesOf(db)).toEqual(unchanged)
 })
 

@@ -10,16 +10,22 @@ import { isRead } from '../../engine/sql-text.ts'
 
 const statementMethods = ['run', 'all', 'get', 'values'] as const
 
+/** The methods that run a lazy query, or make it a part of something else. */
+const useMethods = ['execute', 'getSQL', 'prepare', 'toSQL'] as const
+
 type Methods<Result> = Record<(typeof statementMethods)[number], (...all: unknown[]) => Result>
 
-/** The result of `tx.run(sql)` and its relatives, which runs only when it is awaited. */
-interface RawQuery {
-  execute(): Promise<unknown>
-  getSQL(): unknown
+/** A result of `tx.run(sql)`, `findFirst` or their relatives. It runs only when it is awaited. */
+type LazyQuery = Partial<Record<(typeof useMethods)[number], () => unknown>>
+
+interface RawQuery extends LazyQuery {
   getQuery(): { readonly sql: string }
 }
 
+type Finder = Record<'findFirst' | 'findMany', (...all: unknown[]) => LazyQuery>
+
 interface Transaction extends Methods<RawQuery> {
+  query: Record<PropertyKey, Finder | undefined>
   /** The session through which Drizzle's query builders run their statements. */
   readonly session: {
     prepareQuery(query: { sql: string }, ...rest: unknown[]): Methods<Promise<unknown>>
@@ -32,10 +38,8 @@ let startedInCall: Set<unknown> | null = null
 export class DrizzleCallback {
   readonly #statements: UnawaitedStatements
   readonly #outer: DrizzleCallback | undefined
-  /** The raw queries that have neither run, nor become a part of another query. */
-  readonly #unusedQueries = new Set<RawQuery>()
-  /** The raw queries that have been treated as promises, as by RxJS before it subscribes. */
-  readonly #recognizedQueries = new WeakSet<RawQuery>()
+  /** The lazy queries that are unused so far, each with a test of whether it had to run. */
+  readonly #unusedQueries = new Map<LazyQuery, () => boolean>()
   /** Whether a callback that is not `async` is on the stack. */
   #isInSynchronousCall = false
   /** Resolves after the synchronous nested transactions that this call has begun so far. */
@@ -55,13 +59,14 @@ export class DrizzleCallback {
   async run<Tx, Result>(work: (tx: Tx) => Promise<Result>, tx: Tx): Promise<Result> {
     this.#watchBuilders(tx as Transaction)
     this.#watchRawQueries(tx as Transaction)
+    this.#watchFinders(tx as Transaction)
     try {
       const returned = this.#call(work, tx)
       // A returned query builder runs only now, and must not overtake the waiting statements.
       if (!(returned instanceof Promise)) await this.#nestedEnded
       const result = await this.#statements.afterCallback(returned)
-      if ([...this.#unusedQueries].some((query) => this.#wasNeeded(query)))
-        throw unawaitedError('has not awaited a raw query, which therefore has not run')
+      if ([...this.#unusedQueries.values()].some((wasNeeded) => wasNeeded()))
+        throw unawaitedError('has not awaited a query, which therefore has not run')
       if (!this.#hasUndoneOverlap) return result
       const problem = 'the rollback of a nested transaction has undone statements of the outer one'
       throw refusal('the commit', `${problem}; await each nested transaction before you go on`)
@@ -122,10 +127,6 @@ export class DrizzleCallback {
     return promise
   }
 
-  #wasNeeded(query: RawQuery): boolean {
-    return !this.#recognizedQueries.has(query) || !isRead(query.getQuery().sql)
-  }
-
   #watchBuilders({ session }: Transaction): void {
     const prepareQuery = session.prepareQuery.bind(session)
     session.prepareQuery = (...all) => {
@@ -143,25 +144,42 @@ export class DrizzleCallback {
       const build = tx[name].bind(tx)
       tx[name] = (...all) => {
         const query = build(...all)
-        const { execute, getSQL } = query
-        const then = Reflect.get(query, 'then')
-        this.#unusedQueries.add(query)
-        Object.defineProperty(query, 'then', {
-          get: () => {
-            this.#recognizedQueries.add(query)
-            return then
-          },
-        })
-        query.execute = () => {
-          this.#unusedQueries.delete(query)
-          return this.#watch(execute(), name)
-        }
-        query.getSQL = () => {
-          this.#unusedQueries.delete(query)
-          return getSQL()
-        }
-        return query
+        const { execute } = query
+        query.execute = () => this.#watch(execute?.() as Promise<unknown>, name)
+        return this.#watchLazy(query, () => isRead(query.getQuery().sql))
       }
     }
+  }
+
+  /** Uses a proxy, because a schema can have hundreds of tables. */
+  #watchFinders(tx: Transaction): void {
+    const watched = (finder: Finder): Finder =>
+      Object.assign(Object.create(finder), {
+        findFirst: (...all: unknown[]) => this.#watchLazy(finder.findFirst(...all), () => true),
+        findMany: (...all: unknown[]) => this.#watchLazy(finder.findMany(...all), () => true),
+      })
+    tx.query = new Proxy(tx.query, {
+      get: (finders, key) => (finders[key]?.findFirst ? watched(finders[key]) : finders[key]),
+    })
+  }
+
+  /** A read may stay unused once it has been treated as a promise, as RxJS does at first. */
+  #watchLazy<Query extends LazyQuery>(query: Query, isOnlyRead: () => boolean): Query {
+    let isRecognized = false
+    const then = Reflect.get(query, 'then')
+    const get = (): unknown => {
+      isRecognized = true
+      return then
+    }
+    this.#unusedQueries.set(query, () => !isRecognized || !isOnlyRead())
+    for (const name of useMethods) {
+      const method = query[name]
+      if (method === undefined) continue
+      query[name] = () => {
+        this.#unusedQueries.delete(query)
+        return method.call(query)
+      }
+    }
+    return Object.defineProperty(query, 'then', { get })
   }
 }
