@@ -14,6 +14,7 @@ import {
 import { answerTuning } from '../session/tuning.ts'
 import type { MigrationScope, OrmTransaction } from './migration-scope.ts'
 import { drainNested } from './nested-callbacks.ts'
+import { recordFailure, recordSuccess } from './nested-rollbacks.ts'
 
 interface ConnectionSettings {
   /** After a rollback, the connection refuses statements until this function has resolved. */
@@ -29,6 +30,7 @@ export class OrmConnection {
   readonly #settings: ConnectionSettings
   #transaction: Promise<OrmTransaction> | null = null
   #hasSentCommit = false
+  #commitError: Error | null = null
   #lastStatement: Promise<unknown> = Promise.resolve()
 
   constructor(session: Session, migrations: MigrationScope, settings: ConnectionSettings = {}) {
@@ -56,7 +58,14 @@ export class OrmConnection {
       this.#migrations.current?.setForeignKeys(setting)
       if (setting === 'on') this.#session.foreignKeys.set('on')
     }
-    return await (transaction?.table(sql, params) ?? this.#runAlone(sql, params))
+    try {
+      const table = await (transaction?.table(sql, params) ?? this.#runAlone(sql, params))
+      recordSuccess(this, sql)
+      return table
+    } catch (error) {
+      recordFailure(sql)
+      throw error
+    }
   }
 
   #runAlone(sql: string, params?: Params): Promise<Table> {
@@ -70,6 +79,7 @@ export class OrmConnection {
   async begin(): Promise<void> {
     if (this.#transaction !== null) throw alreadyOpenError()
     this.#hasSentCommit = false
+    this.#commitError = null
     const owner = this.#migrations.current ?? this.#session
     this.#transaction = this.#lastStatement.then(() => owner.begin())
     await this.#transaction.catch((error) => {
@@ -93,10 +103,15 @@ export class OrmConnection {
     await this.#transaction?.then(isNested ? drainNested : drainStatements, () => {})
   }
 
+  refuseCommit(error: Error): void {
+    this.#commitError = error
+  }
+
   /** After a failed commit, all statements fail until the rollback, even a repeated COMMIT. */
   async commit(): Promise<void> {
     if (this.#transaction === null)
       throw new SqlError('SQLITE_ERROR', 'cannot commit - no transaction is active')
+    if (this.#commitError !== null) throw this.#commitError
     this.#hasSentCommit = true
     await (await this.#transaction).commit()
     this.#transaction = null

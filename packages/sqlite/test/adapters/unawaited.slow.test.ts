@@ -1,5 +1,5 @@
 /** Transactions of the ORMs whose callbacks do not await their statements, or run concurrently. */
-import { once } from 'node:events'
+import { EventEmitter, once } from 'node:events'
 import { beforeAll, describe, expect, test } from 'vitest'
 import { kyselyDialect } from '../../src/index.ts'
 import {
@@ -152,6 +152,53 @@ test('Sequelize refuses the commit if a rollback has undone a concurrent write',
     await tx.transaction(() => add(tx, 8).then(() => add(tx, -300))).catch(ignore)
   })
   expect(await balancesOf(db)).toEqual([107, 100])
+})
+
+describe.each(['Sequelize', 'TypeORM 1'] as const)('a nested rollback of %s', (name) => {
+  const fail = () => Promise.reject(new Error('on purpose'))
+
+  async function transact(work: (tx: Subject) => Promise<unknown>) {
+    const db = open()
+    const orm = await allSubjects[name](libraries, db, {})
+    const isRefused = await orm.transaction(work).then(
+      () => false,
+      ({ message }) => message.includes('await each nested transaction'),
+    )
+    return [isRefused, ...(await balancesOf(db))]
+  }
+
+  test('that has undone a write of the outer transaction fails the commit', async () => {
+    const outcome = await transact(async (tx) => {
+      const events = new EventEmitter()
+      const write = once(events, 'nested').then(() => tx.all(addSql(1, 1)))
+      await tx.transaction(() => (events.emit('nested') ? write.then(fail) : write)).catch(ignore)
+    })
+    expect(outcome).toEqual([true, ...unchanged])
+  })
+
+  test('keeps a write that has begun before it', async () => {
+    const nested = (tx: Subject) => tx.transaction((own) => own.all(addSql(2, 1)).then(fail))
+    const outcome = await transact((tx) =>
+      Promise.allSettled([tx.all(addSql(1, 1)), tx.all('SELECT 1').then(() => nested(tx))]),
+    )
+    expect(outcome).toEqual([false, 101, 100])
+  })
+
+  test('never silently undoes an overlapping transaction', async () => {
+    const outcome = await transact(async (tx) => {
+      const events = new EventEmitter()
+      const second = once(events, 'written').then(() =>
+        tx.transaction(() => (events.emit('begun') ? first.then(fail) : first)),
+      )
+      const first: Promise<unknown> = tx.transaction(async (own) => {
+        await own.all(addSql(1, 1))
+        events.emit('written')
+        await once(events, 'begun')
+      })
+      await second.catch(ignore)
+    })
+    expect(outcome).toEqual(name === 'Sequelize' ? [false, 101, 100] : [true, ...unchanged])
+  })
 })
 
 test('concurrent nested transactions of Sequelize commit only the right writes', async () => {

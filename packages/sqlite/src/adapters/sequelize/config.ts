@@ -8,7 +8,6 @@ import { MigrationScope } from '../migration-scope.ts'
 import { sqlite3 } from '../native-drivers.ts'
 import { type SequelizeConnection, SequelizeConnections } from './connection.ts'
 import { type Dialect, reportOwnIds } from './inserted-ids.ts'
-import { runNested } from './nesting.ts'
 
 interface SequelizeClass {
   readonly version?: unknown
@@ -109,7 +108,7 @@ function drainAfterCallbacks(sequelize: Sequelize): void {
     // Look the method up at each call, because tools patch the prototype.
     const run = () => Object.getPrototypeOf(sequelize).transaction.apply(this, all.map(withDrain))
     const connection = Object(all[0]).transaction?.connection
-    return connection && typeof all[1] === 'function' ? runNested(connection, run) : run()
+    return connection && typeof all[1] === 'function' ? connection.runNested(run) : run()
   }
   Object.defineProperty(sequelize, 'transaction', { value, writable: true, configurable: true })
 }

@@ -6,9 +6,9 @@ import { rowObjects } from '../../session/binding.ts'
 import { rawBeginError, type Session, transactionControl } from '../../session/session.ts'
 import { type Migration, type MigrationScope, transactionEndedError } from '../migration-scope.ts'
 import { sqlite3 } from '../native-drivers.ts'
+import { runNested } from '../nested-rollbacks.ts'
 import { OrmConnection } from '../orm-connection.ts'
 import { countersOf } from './inserted-ids.ts'
-import { recordFailure, recordSuccess } from './nesting.ts'
 
 /** `this` in a callback. Sequelize checks the name of the class. */
 class Statement {}
@@ -68,7 +68,6 @@ export class SequelizeConnection {
   readonly #guard: Guard
   /** Sequelize ignores a failed query of column types, and would return unparsed values. */
   #columnTypesError: unknown = null
-  #commitError: Error | null = null
 
   constructor(connection: OrmConnection, nativeValues: boolean, guard: Guard) {
     this.#connection = connection
@@ -103,8 +102,8 @@ export class SequelizeConnection {
     return this.#connection.runCallback(callback, isNested)
   }
 
-  refuseCommit(error: Error): void {
-    this.#commitError = error
+  runNested(run: () => Promise<unknown>): Promise<unknown> {
+    return runNested(this.#connection, run)
   }
 
   rollback(): Promise<void> {
@@ -129,15 +128,10 @@ export class SequelizeConnection {
     const readsColumnTypes = columnTypesQuery.test(sql)
     const earlierError = this.#columnTypesError
     if (earlierError !== null && !readsColumnTypes) throw earlierError
-    if (this.#commitError !== null && transactionControl(sql) === 'commit') throw this.#commitError
     this.#guard(sql)
     try {
-      const [statement, values] = sqlite3.bind(sql, params, this.#nativeValues)
-      const table = await this.#connection.execute(statement, values)
-      recordSuccess(this, statement)
-      return table
+      return await this.#connection.execute(...sqlite3.bind(sql, params, this.#nativeValues))
     } catch (error) {
-      recordFailure(sql)
       // In a transaction, a failure of the cluster also makes all later statements fail.
       const isOfCluster = (error as { readonly code?: unknown }).code !== 'SQLITE_ERROR'
       if (readsColumnTypes && isOfCluster && !this.#connection.inTransaction)

@@ -9,25 +9,27 @@ interface Levels {
   isTransactionActive: boolean
 }
 
+interface CallbackRunner {
+  runTransaction(run: () => Promise<unknown>): Promise<unknown>
+  runCallback(callback: () => unknown): unknown
+}
+
 export interface TransactionStarter {
+  readonly queryRunner?: CallbackRunner
   transaction(...all: unknown[]): Promise<unknown>
 }
 
 /** True only during the synchronous part of `EntityManager.transaction`, which calls the start. */
 let isStartOfCallback = false
 
-interface CallbackManager {
-  readonly queryRunner: { runCallback(callback: () => unknown): unknown }
-}
-
 /** Lets a runner recognize the starts that a manager makes for a callback, and run the callback. */
 export function watchCallbacks(manager: TransactionStarter): void {
   const transaction = manager.transaction.bind(manager)
   const throughRunner = (given: unknown): unknown =>
     typeof given === 'function'
-      ? (own: CallbackManager) => own.queryRunner.runCallback(() => given(own))
+      ? (own: Required<TransactionStarter>) => own.queryRunner.runCallback(() => given(own))
       : given
-  manager.transaction = (...all) => {
+  const start = (all: unknown[]): Promise<unknown> => {
     isStartOfCallback = true
     try {
       return transaction(...all.map(throughRunner))
@@ -35,6 +37,8 @@ export function watchCallbacks(manager: TransactionStarter): void {
       isStartOfCallback = false
     }
   }
+  manager.transaction = (...all) =>
+    manager.queryRunner?.runTransaction(() => start(all)) ?? start(all)
 }
 
 export class TransactionLevels {

@@ -8,6 +8,7 @@ import { rowObjects } from '../../session/binding.ts'
 import { rawBeginError, type Session, transactionControl } from '../../session/session.ts'
 import type { MigrationScope } from '../migration-scope.ts'
 import { type NativeDriver, sqlite3 } from '../native-drivers.ts'
+import { runNested } from '../nested-rollbacks.ts'
 import { OrmConnection } from '../orm-connection.ts'
 import { hasReturnedIds, linkResult, type Metadata, withReturnedIds } from './inserted-ids.ts'
 import { TransactionLevels } from './nesting.ts'
@@ -84,6 +85,10 @@ export function runnerClass(Base: RunnerClass, context: RunnerContext): RunnerCl
       const text = isStructured ? withReturnedIds(sql, context.dataSource.entityMetadatas) : sql
       const result = await runQuery(context, this, this.#connection, text, params)
       return isStructured ? result : result.raw
+    }
+
+    runTransaction(run: () => Promise<unknown>): Promise<unknown> {
+      return this.#connection.inTransaction ? runNested(this.#connection, run, true) : run()
     }
 
     runCallback(callback: () => unknown): unknown {

@@ -1,10 +1,10 @@
 /**
- * Finds nested transactions of Sequelize that run concurrently. Their savepoints overlap, so the
- * rollback of one would undo the writes of another that reports success.
+ * Finds statements of Sequelize and TypeORM that run concurrently with a nested transaction. Its
+ * rollback would undo their writes, although they have reported success.
  */
 import { AsyncLocalStorage } from 'node:async_hooks'
-import { refusal } from '../../engine/errors.ts'
-import { firstWordOf, isRead } from '../../engine/sql-text.ts'
+import { refusal } from '../engine/errors.ts'
+import { firstWordOf, isRead } from '../engine/sql-text.ts'
 
 interface Connection {
   refuseCommit(error: Error): void
@@ -17,6 +17,10 @@ interface Nested {
   innerCount: number
   /** The writes of its own callback so far, at any depth. */
   writeCount: number
+  /** The writes of the connection before its savepoint; null until that is set. */
+  writesBefore: number | null
+  /** The writes of other callers that its rollback has undone. */
+  undoneCount: number
   /** Whether its rollback has failed, as when that of an earlier one has removed its savepoint. */
   hasFailedRollback: boolean
 }
@@ -33,10 +37,14 @@ const controlWords = /^(begin|commit|end|pragma|release|rollback|savepoint)$/
 const running = new AsyncLocalStorage<Nested>()
 const countsByConnection = new Map<Connection, Counts>()
 
-/** Runs a nested transaction. If its rollback undoes the wrong writes, the commit is refused. */
+/**
+ * Runs a nested transaction. If its rollback undoes the wrong writes, the commit is refused.
+ * An ORM that names savepoints by their depth can roll back to that of a concurrent transaction.
+ */
 export async function runNested<Result>(
   connection: Connection,
   run: () => Promise<Result>,
+  namesByDepth = false,
 ): Promise<Result> {
   const counts = countsByConnection.get(connection) ?? {
     open: new Set(),
@@ -47,6 +55,8 @@ export async function runNested<Result>(
     caller: running.getStore(),
     innerCount: 0,
     writeCount: 0,
+    writesBefore: null,
+    undoneCount: 0,
     hasFailedRollback: false,
   }
   let openSiblings = counts.open.size
@@ -56,16 +66,17 @@ export async function runNested<Result>(
     openSiblings -= 1
   }
   const position = ++counts.begunCount
-  const writesBefore = counts.writeCount
   counts.open.add(nested)
   countsByConnection.set(connection, counts)
   try {
     return await running.run(nested, run)
   } catch (error) {
     const laterSiblings = counts.begunCount - position - nested.innerCount
-    const otherWrites = counts.writeCount - writesBefore - nested.writeCount
-    const wrongWrites = nested.hasFailedRollback ? nested.writeCount : otherWrites
-    if (wrongWrites > 0 && openSiblings + laterSiblings > 0) connection.refuseCommit(overlapError())
+    const hasOverlap = openSiblings + laterSiblings > 0
+    const isWrong = nested.hasFailedRollback
+      ? hasOverlap && nested.writeCount > 0
+      : nested.undoneCount > 0 || (namesByDepth && hasOverlap && counts.writeCount > 0)
+    if (isWrong) connection.refuseCommit(overlapError())
     throw error
   } finally {
     counts.open.delete(nested)
@@ -78,7 +89,12 @@ export async function runNested<Result>(
 /** Counts a write for the nested transactions whose callbacks have sent it. */
 export function recordSuccess(connection: Connection, sql: string): void {
   const counts = countsByConnection.get(connection)
-  if (counts === undefined || controlWords.test(firstWordOf(sql)) || isRead(sql)) return
+  if (counts === undefined) return
+  const [verb, own] = [firstWordOf(sql), running.getStore()]
+  if (own && verb === 'savepoint') own.writesBefore ??= counts.writeCount
+  if (own && verb === 'rollback')
+    own.undoneCount = counts.writeCount - (own.writesBefore ?? 0) - own.writeCount
+  if (controlWords.test(verb) || isRead(sql)) return
   counts.writeCount += 1
   for (let nested = running.getStore(); nested !== undefined; nested = nested.caller) {
     if (counts.open.has(nested)) nested.writeCount += 1
@@ -91,6 +107,6 @@ export function recordFailure(sql: string): void {
 }
 
 function overlapError(): Error {
-  const problem = 'the rollback of a nested transaction may have undone a concurrent one'
-  return refusal('the commit', `${problem}; await each nested transaction before the next`)
+  const problem = 'the rollback of a nested transaction may have undone concurrent writes'
+  return refusal('the commit', `${problem}; await each nested transaction before you go on`)
 }
