@@ -25,6 +25,22 @@ const activation = [
     tests: testsOfFeatures,
   },
   {
+    name: 'write-before-established-features',
+    file: 'packages/kontiki/src/host/activation.ts',
+    replace: '(isFirstUse || this.#awaitsEstablished(request))',
+    by: 'isFirstUse',
+    bug: 'a new leader applies its first commands by an old rule',
+    tests: ['packages/testing/test/keys/established.test.ts'],
+  },
+  {
+    name: 'old-leader-keeps-the-leadership',
+    file: 'packages/kontiki/src/host/activation.ts',
+    replace: 'features.lacking.length > 0',
+    by: 'features.lacking.length < 0',
+    bug: 'calls fail while the last release leads and a member is down',
+    tests: ['test/releases/features.slow.test.ts'],
+  },
+  {
     name: 'features-without-a-member',
     file: features,
     replace: '  if (active !== null && answers.length < others.length) return null\n',

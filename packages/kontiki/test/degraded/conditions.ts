@@ -249,13 +249,6 @@ export const realConditions: Record<string, Condition<RealService>> = {
   'upgraded, grown from one, and a voter is down': {
     ...voterDown,
     create: (service) => grow(service, true),
-    excuses: [
-      {
-        lacks: 'revision-3',
-        outcome: /^(REFUSED|TOO_LARGE): .*all members/,
-        reason: 'in an upgraded database, the first use needs all members',
-      },
-    ],
   },
   'restored, and a voter is down': {
     ...voterDown,

@@ -17,9 +17,9 @@ import type { Caller, Service } from './service.ts'
 
 /**
  * What a feature needs: a `leader`; room in the `log`; room in the `quota`, or in its share for
- * `jobs`; the caller's current `copy` of the state; or SQL's feature `revision-3`.
+ * `jobs`; or the caller's current `copy` of the state.
  */
-export type Need = 'leader' | 'log' | 'quota' | 'jobs' | 'copy' | 'revision-3'
+export type Need = 'leader' | 'log' | 'quota' | 'jobs' | 'copy'
 
 export interface Use {
   readonly service: Service
@@ -62,7 +62,6 @@ const job = needing('leader', 'log', 'quota', 'jobs')
 const runningJob = needing('leader', 'log', 'quota', 'jobs', 'copy')
 const sqlRead = needing('leader', 'copy')
 const sqlWrite = needing('leader', 'log', 'copy')
-const newSqlWrite = needing('leader', 'log', 'copy', 'revision-3')
 
 const isMember = (store: Caller) => 'server' in store
 const isClient = (store: Caller) => !isMember(store)
@@ -238,10 +237,10 @@ export const features: Readonly<Record<string, Feature>> = {
   'SQL transaction': sqlWrite(async ({ db }) => {
     expect((await db.transaction((tx) => tx.run(insert))).changes).toBe(1)
   }),
-  'SQL temporary table': newSqlWrite(({ db }) => {
+  'SQL temporary table': sqlWrite(({ db }) => {
     return db.batch([{ sql: 'CREATE TEMP TABLE scratch (n)' }, { sql: 'DROP TABLE scratch' }])
   }),
-  'SQL large write': newSqlWrite(async ({ db }) => {
+  'SQL large write': sqlWrite(async ({ db }) => {
     const { changes } = await db.run('INSERT INTO notes VALUES (length(?))', ['x'.repeat(1.7e6)])
     expect(changes).toBe(1)
   }),

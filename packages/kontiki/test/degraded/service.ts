@@ -27,7 +27,7 @@ export interface Start {
   /** The initial members, one letter each. A member that is not among them joins. */
   readonly initial: string
   readonly withoutMachines?: boolean
-  /** Runs the previous release. A simulation only leaves the store's features inactive. */
+  /** Runs the previous release. A simulation only treats the cluster as not new. */
   readonly isPrevious?: boolean
 }
 

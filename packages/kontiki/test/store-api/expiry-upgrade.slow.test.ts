@@ -32,10 +32,7 @@ test('expiries work under each leader beside the last release and a wrong clock'
     return waitFor(`${id} as leader`, () => admin.transferLeadership(id).then(() => true))
   }
   await lead('old')
-  await waitFor('the activation', async () => {
-    await store.put('session', 0, { ttl: '1h' })
-    return (await store.get('session'))?.leaseId === 0n
-  })
+  await store.put('session', 0, { ttl: '1h' })
   for (const [at, id] of Object.keys(programs).entries()) {
     await lead(id)
     expect(await store.update('session', (count = 0) => count + 1, { ttl: '1h' })).toBe(at + 1)

@@ -318,7 +318,7 @@ export function isTemporaryDefinition(sql: string): boolean {
   return tokens[0]?.text === 'create' && isTemporary(tokens)
 }
 
-/** Refuses a temporary object before `revision3`. Clients of all releases recognize the text. */
+/** Refuses a temporary object before `revision3`. Stored results have this text. */
 function temporaryObjectError(): SqlError {
   return refusal('a temporary object', 'it would exist only in one connection of each server')
 }

@@ -116,9 +116,8 @@ test('a later write does not overtake a write in pieces', async () => {
   expect(results.map((one) => one.lastInsertRowid)).toEqual([1, 2])
 })
 
-test('a large write stays too large while members of an earlier release remain', async () => {
+test('a piece is malformed in an entry before the third revision', async () => {
   const copy = new Copy()
   copy.features = [revision2]
-  await expect(callsTo(() => copy).propose(write)).rejects.toMatchObject({ code: 'TOO_LARGE' })
-  expect(() => decodeResponse(copy.results[0] as Uint8Array)).toThrow(malformed().message)
+  await expect(copy.propose(['piece', 'id', Uint8Array.of(1)])).rejects.toThrow(malformed().message)
 })

@@ -333,7 +333,7 @@ describe('procedures', () => {
     const copy = new Copy({ migrations, procedures })
     expect(await copy.db.call('add', [1])).toEqual({ sum: 10 })
     expect(await copy.db.call('add', [2], { version: 1 })).toEqual({ sum: 12 })
-    copy.features = ['add@1']
+    copy.features = copy.features.filter((name) => name !== 'add@2')
     expect(await copy.db.call('add', [3])).toEqual({ sum: 15 })
     await failsWith('NOT_ACTIVE', copy.db.call('add', [4], { version: 2 }))
     await failsWith('NOT_ACTIVE', copy.db.call('constructor'))

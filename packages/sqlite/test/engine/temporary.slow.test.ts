@@ -55,15 +55,8 @@ test('a temporary table can return with other columns', async () => {
 test.each([
   "CREATE TEMP TABLE t AS SELECT json(name) FROM tags WHERE name = 'other'",
   `DELETE FROM tags RETURNING name${typedResultMark}`,
-])('a commit tells an inactive feature from a conflict: %j', async (sql) => {
+])('a commit notices a conflict of %j', async (sql) => {
   const copy = new Copy({ migrations: [tags] })
-  const { features } = copy
-  copy.features = [revision2]
-  await expect(copy.db.transaction((tx) => tx.run(sql))).rejects.toMatchObject({
-    code: 'NOT_ACTIVE',
-    outcome: 'notApplied',
-  })
-  copy.features = features
   const tx = await copy.db.begin()
   await tx.run(sql)
   await copy.write("INSERT INTO tags VALUES ('other')")

@@ -12,7 +12,6 @@ const write = (store: Store, key: string, value: unknown = 0, settings = {}) =>
 
 const burst = (store: Store) => Promise.all(numbers(4).map((at) => write(store, `burst/${at}`)))
 
-/** Enough concurrent transactions to ask for the feature. */
 const crowd = (store: Store) => Promise.all(numbers(110).map(() => write(store, 'crowd')))
 
 /** Returns `ok` or the code of the error for each call. */
@@ -25,43 +24,23 @@ function open(settings: { seed?: number } = {}) {
   const cluster = openCluster(3, { store: true, ...settings })
   onTestFinished(() => cluster.close())
   const status = () => cluster.status(cluster.leader as string)
-  const isActive = () => status()?.features?.active?.names.includes(transactionBatchesFeature)
   const entriesOf = async (calls: () => Promise<unknown>): Promise<number> => {
     const before = status()?.lastApplied as number
     await calls()
     return (status()?.lastApplied as number) - before
   }
-  return { cluster, ada: cluster.connect('ada'), isActive, entriesOf }
+  return { cluster, ada: cluster.connect('ada'), entriesOf }
 }
 
 /** Returns a cluster whose client has learned that the feature is active. */
 async function openActive(settings?: Parameters<typeof open>[0]) {
   const opened = open(settings)
-  for (let round = 0; round < 2; round++) {
-    await crowd(opened.ada)
-    await opened.cluster.run(1500)
-  }
+  await burst(opened.ada)
+  await opened.cluster.run(1500)
   // The first transaction is alone when it begins, and does not wait for others.
   expect(await opened.entriesOf(() => burst(opened.ada))).toBe(2)
   return opened
 }
-
-test('only many concurrent transactions that succeed activate the feature', async () => {
-  const { cluster, ada, isActive } = open()
-  for (const key of ['a', 'b', 'c']) await ada.lock(key, () => write(ada, key))
-  const lease = await ada.lease('1h')
-  await lease.close()
-  const refused = numbers(110).map(() => ada.transaction({ do: [{ put: 'd', value: 0, lease }] }))
-  expect(await outcomes(refused)).toEqual(Array(110).fill('leaseNotFound'))
-  for (let round = 0; round < 40; round++) {
-    await cluster.run(round === 0 ? 1000 : 100)
-    await burst(ada)
-  }
-  await cluster.run(3000)
-  expect(isActive()).toBe(false)
-  await crowd(ada)
-  await cluster.until(() => isActive() === true)
-})
 
 test.each([
   ['locks', (store: Store, key: string) => store.lock(key, () => {})],
@@ -176,7 +155,7 @@ test.each(numbers(3))('a crash of the leader repeats no transaction (seed %i)', 
   expect(await claims).toEqual(Array(20).fill(true))
 })
 
-test('transactions take one round trip at a follower, also during the activation', async () => {
+test('transactions take one round trip at a follower, also before the first batch', async () => {
   const { cluster, finish, follower } = await openMembers()
   for (let round = 0; round < 4; round++) {
     const beganAt = cluster.nowMs

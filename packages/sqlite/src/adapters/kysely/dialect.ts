@@ -5,9 +5,7 @@ import { paceMethods } from 'kontiki/internal/library'
 import type { Database } from '../../client/database.ts'
 import type { OpenTransaction } from '../../client/transaction.ts'
 import { quotedName } from '../../engine/driver.ts'
-import { SqlError } from '../../engine/errors.ts'
 import { parseForeignKeys } from '../../engine/pragma.ts'
-import { isRead } from '../../engine/sql-text.ts'
 import type { Params, Table } from '../../engine/values.ts'
 import { type AdapterSettings, adapterSettings, bind } from '../../session/binding.ts'
 import {
@@ -137,8 +135,6 @@ class Connection implements KyselyConnection {
   #isReadOnly = false
   /** Whether foreign keys were off when the Migrator took its lock. */
   #hadKeysOff = false
-  /** Set if the cluster does not support transactions yet, so that the Migrator got no lock. */
-  #notActiveError: SqlError | null = null
 
   static {
     paceMethods(Connection.prototype, (self) => self.#session.clock)
@@ -152,7 +148,6 @@ class Connection implements KyselyConnection {
 
   async executeQuery<Shape>(query: KyselyQuery) {
     const [sql, params] = bind(query.sql, query.parameters, this.#nativeValues)
-    if (this.#notActiveError !== null && !isRead(sql)) throw this.#notActiveError
     if (this.#isReadOnly) checkReadOnly(sql)
     const limits = precedesLock(query.sql, query.parameters) ? migratorTimeout : undefined
     const table = await (this.#migrationRecord === null
@@ -217,19 +212,12 @@ class Connection implements KyselyConnection {
   async lock(): Promise<void> {
     if (this.#transaction !== null) throw alreadyOpenError()
     this.#hadKeysOff = this.#session.foreignKeys.setting === 'off'
-    try {
-      this.#transaction = await this.#session.begin(migrationSettings)
-      this.#migrationRecord = new MigrationRecord(this.#transaction)
-    } catch (error) {
-      if (!(error instanceof SqlError) || error.code !== 'NOT_ACTIVE') throw error
-      // Some members run an older release. Defer the error: only a new migration must fail.
-      this.#notActiveError = error
-    }
+    this.#transaction = await this.#session.begin(migrationSettings)
+    this.#migrationRecord = new MigrationRecord(this.#transaction)
   }
 
   /** Commits the recorded migrations. Anything after the last record is a failed migration. */
   async unlock(): Promise<void> {
-    this.#notActiveError = null
     if (this.#migrationRecord === null) return
     try {
       await this.#migrationRecord.undoUnrecorded()
