@@ -1,10 +1,12 @@
 /** A server with damaged files, which repairs them alone or is rebuilt by the others. */
+
 import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, describe, expect, test } from 'vitest'
 import { value } from '../../../../test/harness/machines.ts'
 import { waitFor } from '../../../../test/harness/waiting.ts'
 import { directoryHolder } from '../../src/disk/index.ts'
+import { whyUnhealthy } from '../../src/library/index.ts'
 import { brisk, identityOf, servers, warningsOf } from './identities.ts'
 import { Cluster, type CounterServer } from './servers.ts'
 
@@ -95,6 +97,9 @@ describe('a server whose log is damaged', () => {
     expect(identityOf(back).waiting).toMatch(
       /does not participate until it reaches a leader.*kontiki recover/,
     )
+    // Probes show the reason to any caller, so only the status names the damaged file.
+    expect(identityOf(back).repairs?.pending).toContain(cluster.directory)
+    expect(whyUnhealthy(back.status())).not.toContain(cluster.directory)
     await expect(other.propose({ add: 1 }, { timeoutMs: 1500 })).rejects.toThrow()
     expect(back.status()).toMatchObject({ votedFor: null, lastLogIndex: 0 })
     expect(contentsOf(cluster, id)).toEqual(before)

@@ -93,14 +93,10 @@ function admissionFindings({ id, cluster }: ServerStatus): Finding[] {
   return lines.map((line) => fault(id, `reports: ${line}`))
 }
 
-/** Reports repairs of a server's files, unless its `waiting` message already describes them. */
+/** Reports repairs of a server's files. */
 function repairFindings({ id, cluster }: ServerStatus): Finding[] {
   const { count = 0, pending = null, latest = null } = cluster?.repairs ?? {}
-  if (pending !== null) {
-    return cluster?.waiting?.includes(pending)
-      ? []
-      : [fault(id, `is repairing its data: ${pending}`)]
-  }
+  if (pending !== null) return [fault(id, `is repairing its data: ${pending}`)]
   if (count === 0) return []
   const advice = count > 1 ? '; check its disk' : ''
   return [
