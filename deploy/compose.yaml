@@ -24,6 +24,8 @@ x-server: &server
     # For a SQLite database, together with the service kontiki-sql. See docs/guide/libsql.md.
     # KONTIKI_SQL_LISTEN: "[::]:8080"
     # KONTIKI_AUTH_TOKEN: ${KONTIKI_AUTH_TOKEN:?is required}
+    # That port has no TLS, because only the containers of this project can reach it.
+    # KONTIKI_INSECURE: "true"
 
 services:
   # Each server is a service, because replicas would share a named volume.

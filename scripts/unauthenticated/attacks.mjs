@@ -94,7 +94,8 @@ const orders = {
   async join() {
     const address = `${attackerHost}:${port + 1}`
     const tls = disguises.at(-1)
-    await openStore({ id: 'x', servers: `x=${address}`, storage: 'memory', join: true, tls })
+    const place = { id: 'x', servers: `x=${address}`, storage: 'memory', join: true }
+    await openStore({ ...place, tls, insecure: true })
     await asOperator((admin) => admin.addServer('x', address, { votes: false, timeoutMs }))
   },
   depose: () => asOperator((admin) => admin.transferLeadership('b', { timeoutMs })),

@@ -93,6 +93,7 @@ export function sqlCommand(): Command {
     .option('--extended-codes', "with --listen: report SQLite's extended error codes")
     .option('--cert-file <file>', 'with --listen: use TLS, with the certificate in this PEM file')
     .option('--key-file <file>', 'the private key of --cert-file')
+    .option('--insecure', 'with --listen: accept a weak token, and other hosts without TLS')
     .action(async (sql: string | undefined, given: SqlFlags, command: Command) => {
       const { listen } = given
       checkListenFlags(sql, given, command)
@@ -146,6 +147,7 @@ function checkListenFlags(sql: string | undefined, flags: SqlFlags, command: Com
   const { listen, extendedCodes, certFile, keyFile } = flags
   if (listen && sql !== undefined) command.error('error: use --listen or SQL, not both')
   if (!listen && extendedCodes) command.error('error: --extended-codes needs --listen')
+  if (!listen && flags.insecure) command.error('error: --insecure needs --listen')
   if (!listen && certFile !== undefined) command.error('error: --cert-file needs --listen')
   if ((certFile === undefined) !== (keyFile === undefined)) {
     command.error('error: --cert-file and --key-file need each other')
@@ -157,12 +159,19 @@ async function serveIfReachable({ db, flags }: Shell, listenFlags: ListenFlags):
   await db.get('SELECT 1').catch((error: unknown) => {
     throw new Error(problemOf(error, flags))
   })
-  const isStore = flags.machine !== undefined
-  if (isStore && flags.user !== undefined && (await isAccessControlOff(flags))) {
-    const problem = 'access control is off, so --user does not restrict this port'
-    complain('kontiki sql', `${problem}; see kontiki access enable`)
-  }
+  if (flags.user !== undefined) await requireRestriction(flags)
   await serveLibsql(db, listenFlags)
+}
+
+/** Throws unless `--user` limits what a port can do. Otherwise its clients have all rights. */
+async function requireRestriction(flags: SqlFlags): Promise<void> {
+  const refusal = (reason: string): Error =>
+    new Error(`--user cannot restrict this port: ${reason}`)
+  if (flags.dataDir !== undefined) throw refusal('use --servers in place of --data-dir')
+  if (flags.machine === undefined) throw refusal('only a database in a store has users')
+  if (await isAccessControlOff(flags)) {
+    throw refusal('access control is off; run kontiki access enable')
+  }
 }
 
 /** Returns the name of the store's only database, from the first server that answers. */

@@ -63,6 +63,32 @@ test('a server does not start with half of the flags, or with the wrong key', as
   expect(await errorOf(...tlsFlags.slice(0, 3), '')).toContain('is empty')
 })
 
+test('a port for a user starts only if access control restricts it', async () => {
+  const store = await makeStore('a')
+  const { url } = await startWithSql(store, 'a')
+  await execute(url, 'CREATE TABLE orders AS SELECT 1 AS id')
+  const env = { ...withToken, KONTIKI_NEW_PASSWORD: token, KONTIKI_PASSWORD: token }
+  const servers = ['--servers', store.list]
+  const run = (line: string) => store.workplace.run([...line.split(' '), ...servers], '', env)
+  for (const step of [
+    'add-role reader',
+    'grant reader read machines/db',
+    'add-user reports',
+    'grant-role reports reader',
+    'add-user root',
+    'grant-role root root',
+  ]) {
+    expect(await run(`access ${step}`)).toMatchObject({ status: 0 })
+  }
+  const listen = 'sql --listen=0 --machine=db --user=reports'
+  expect((await run(listen)).stderr).toContain('run kontiki access enable')
+  await run('access enable')
+  const port = store.workplace.start([...listen.split(' '), ...servers], env)
+  const [, restricted = ''] = await port.shows(/url: (\S+)\n/)
+  await expect(execute(restricted, 'DELETE FROM orders')).rejects.toThrow()
+  expect(await execute(restricted, 'SELECT id FROM orders')).toHaveLength(1)
+})
+
 test('with TLS too, only connections with the token count towards --clients-max', async () => {
   const store = await makeStore('a')
   const query = await certify(store)
