@@ -179,8 +179,8 @@ const backups = [
   {
     name: 'revisions-used-again',
     file: continuation,
-    replace: 'writeStoreSnapshot(raised, entries)',
-    by: 'writeStoreSnapshot(header, entries)',
+    replace: '{ ...renewed, revision: checkedContinuation(revision), compactRevision: revision }',
+    by: 'header',
     bug: 'a restored store repeats the fencing tokens of the old cluster',
     tests: restores,
   },
