@@ -29,7 +29,7 @@ ENV KONTIKI_LOG=auto
 # The user node of the base image. Kubernetes needs the number, to check that it is not root.
 USER 1000:1000
 VOLUME /var/lib/kontiki
-# Port 8080 is for KONTIKI_SQL_LISTEN=[::]:8080. See docs/guide/libsql.md.
+# Port 8080 is for KONTIKI_SQL_LISTEN=[::]:8080, which needs a certificate. See docs/guide/libsql.md.
 EXPOSE 5001 2379 2381 8080
 # Not /readyz: Swarm restarts unhealthy containers, which does not help without a majority.
 HEALTHCHECK --start-period=5m \
