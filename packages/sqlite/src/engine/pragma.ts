@@ -40,6 +40,15 @@ export function parsePragma(sql: string): Pragma | null {
   }
 }
 
+/** SQLite reads `==` as `=`. In an entry, `parsePragma` must go on taking it for a syntax error. */
+export function withSingleEquals(sql: string): string {
+  if (parsePragma(sql)?.value?.startsWith('=') !== true) return sql
+  const scanner = new Scanner(sql)
+  while (scanner.next()) if (scanner.first === '=') break
+  const { start } = scanner
+  return sql.startsWith('==', start) ? sql.slice(0, start) + sql.slice(start + 1) : sql
+}
+
 /** The scanner splits a number such as `1.5` into several tokens. */
 function areAdjacent(tokens: readonly Token[]): boolean {
   return tokens.every(({ start }, at) => at === 0 || start === tokens[at - 1]?.end)
@@ -75,7 +84,8 @@ export function readsForeignKeys(sql: string): boolean {
 }
 
 function foreignKeysPragma(sql: string): Pragma | null {
-  const pragma = parsePragma(sql)
-  const isMatch = pragma?.name === 'foreign_keys' && pragma.isWellFormed && hasKnownSchema(pragma)
+  if (parsePragma(sql)?.name !== 'foreign_keys') return null
+  const pragma = parsePragma(withSingleEquals(sql))
+  const isMatch = pragma?.isWellFormed === true && hasKnownSchema(pragma)
   return isMatch ? pragma : null
 }

@@ -1,5 +1,5 @@
 /** The pragmas that only tune SQLite. Programs send them at startup, so adapters ignore them. */
-import { parsePragma } from '../engine/pragma.ts'
+import { parsePragma, withSingleEquals } from '../engine/pragma.ts'
 import { fixedSettings, maintenancePragmas } from '../engine/pragma-settings.ts'
 import type { Table } from '../engine/values.ts'
 import { noResult } from './session.ts'
@@ -12,15 +12,19 @@ export function isTuning(sql: string): boolean {
 
 /** Returns the result of a tuning pragma; null for a statement that the database must answer. */
 export function answerTuning(sql: string): Table | null {
-  const pragma = parsePragma(sql)
+  const pragma = parsePragma(sql) && parsePragma(withSingleEquals(sql))
   if (pragma === null) return null
   const { name, value, isWellFormed } = pragma
+  // No checkpoint was blocked, and no page was left to copy.
+  if (name === 'wal_checkpoint') return tableOf(['busy', 'log', 'checkpointed'], [0, 0, 0])
   if (maintenancePragmas.has(name)) return noResult
   const setting = fixedSettings.get(name)
   if (!setting?.isTuning) return null
-  const isAnswered =
-    name === 'journal_mode' ? (value ?? 'wal') === 'wal' : name === 'page_size' && value === null
-  if (isAnswered && isWellFormed) return null
-  if (value !== null || setting.varies) return noResult
-  return { ...noResult, columns: [setting.column ?? name], rows: [[setting.inForce]] }
+  if (value === null && setting.varies && isWellFormed) return null
+  if (value !== null && !setting.echoes) return noResult
+  return tableOf([setting.column ?? name], [setting.inForce])
+}
+
+function tableOf(columns: string[], row: (string | number)[]): Table {
+  return { ...noResult, columns, rows: [row] }
 }
