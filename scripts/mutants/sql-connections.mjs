@@ -70,7 +70,7 @@ export const mutantsOfForeignKeys = [
   {
     name: 'leftover-pragma-never-ends',
     file: `${source}/foreign-keys/stream-keys.ts`,
-    replace: 'this.#clock.now() + doubtMs',
+    replace: 'this.#clock.now() + lastsMs',
     by: 'Infinity',
     bug: 'one forgotten pragma makes cascades fail for ever',
     tests: connectionTests,

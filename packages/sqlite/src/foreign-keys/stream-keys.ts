@@ -5,12 +5,13 @@
 import type { CallClock } from 'kontiki/internal/library'
 import { droppedTable } from '../engine/dropped-table.ts'
 import type { KeySetting } from '../engine/pragma.ts'
+import { firstWordOf, isRead } from '../engine/sql-text.ts'
 import type { Expectation } from './transaction-keys.ts'
 
 type State =
   | 'unset'
   | 'on'
-  /** OFF is the latest statement of the running request. */
+  /** Only queries and pragmas have followed the OFF in the running request. */
   | 'endsWithOff'
   /** The request with the OFF has used it, as a script does. */
   | 'off'
@@ -30,7 +31,7 @@ const transitions: Readonly<Record<State, Partial<Record<'use' | RequestEnd, Sta
   on: {},
   endsWithOff: { use: 'off', pipeline: 'doubtful', cursor: 'kept', close: 'doubtful' },
   off: {},
-  doubtful: { use: 'continued' },
+  doubtful: { use: 'continued', close: 'doubtful', leave: 'doubtful' },
   kept: { use: 'continued', close: 'doubtful', leave: 'doubtful' },
   // The client for Rust closes its stream with a write, unnoticed by its program.
   continued: { close: 'doubtful' },
@@ -38,7 +39,9 @@ const transitions: Readonly<Record<State, Partial<Record<'use' | RequestEnd, Sta
 
 /** As long as a migration may pause. After that, the sender of an OFF counts as gone. */
 const doubtMs = 600_000
-/** The oldest doubt beyond this number is dropped. The others last longer anyway. */
+/** A client that leaves its stream open will continue it, unless it has crashed. */
+const openStreamDoubtMs = 60_000
+/** The oldest doubt beyond this number is dropped. */
 const doubtsMax = 1000
 
 /** The doubtful streams of one handler, oldest first, with the time at which each doubt ends. */
@@ -77,26 +80,31 @@ export class StreamKeys {
     this.#enter(setting === 'on' ? 'on' : 'endsWithOff')
   }
 
-  noteUse(): void {
+  /** Without `sql`, the call is a batch or a transaction. */
+  noteUse(sql?: string): void {
+    const mayIgnore = this.#state === 'endsWithOff' && sql !== undefined
+    if (mayIgnore && (firstWordOf(sql) === 'pragma' || isRead(sql))) return
     this.#enter(transitions[this.#state].use)
   }
 
   endRequest(end: RequestEnd): void {
-    this.#enter(transitions[this.#state][end])
+    this.#enter(transitions[this.#state][end], end === 'pipeline' ? openStreamDoubtMs : doubtMs)
   }
 
-  #enter(next: State = this.#state): void {
-    if (next === this.#state) return
-    this.#state = next
-    this.#doubts.delete(this)
-    if (next === 'doubtful') this.#doubts.set(this, this.#clock.now() + doubtMs)
+  #enter(next: State | undefined, lastsMs = doubtMs): void {
+    if (next === undefined) return
     this.#dropOldDoubts()
+    const hasExpired = !this.#doubts.delete(this) && this.#state === 'doubtful'
+    this.#state = next
+    if (next !== 'doubtful' || hasExpired) return
+    this.#doubts.set(this, this.#clock.now() + lastsMs)
+    const [oldest = this] = this.#doubts.keys()
+    if (this.#doubts.size > doubtsMax) this.#doubts.delete(oldest)
   }
 
   #dropOldDoubts(): void {
-    for (const [stream, endsAt] of this.#doubts) {
-      if (this.#clock.now() < endsAt && this.#doubts.size <= doubtsMax) break
-      this.#doubts.delete(stream)
-    }
+    if (this.#doubts.size === 0) return
+    const now = this.#clock.now()
+    for (const [stream, endsAt] of this.#doubts) if (now >= endsAt) this.#doubts.delete(stream)
   }
 }

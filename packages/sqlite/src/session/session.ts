@@ -108,7 +108,7 @@ export class Session<Keys extends OrmKeys | StreamKeys = OrmKeys> {
       keys.set(wanted)
       return noResult
     }
-    keys.noteUse()
+    keys.noteUse(sql)
     if (readsForeignKeys(sql)) {
       return { ...noResult, columns: ['foreign_keys'], rows: [[Number(keys.setting === 'on')]] }
     }

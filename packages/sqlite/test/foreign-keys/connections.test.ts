@@ -128,13 +128,13 @@ describe('through libSQL', () => {
   }
   const refused = 'SQLITE_CONSTRAINT'
 
-  test.each(['its stream continues', 'an ON arrives', 'ten minutes pass'])(
+  test.each(['its stream continues', 'an ON arrives', 'a minute passes'])(
     'a request that ends with OFF stops cascades until %s',
     async (end) => {
       const { copy, connect, call, owners } = openStreams()
       const sender = connect()
       await sender.codes(off)
-      await copy.clock.sleep(599_000)
+      await copy.clock.sleep(59_000)
       expect([await call(removeBob), await call(replaceBob)]).toEqual([refused, refused])
       if (end === 'its stream continues') await sender.codes('SELECT 1')
       else if (end === 'an ON arrives') await connect().codes('SELECT 1', on)
@@ -143,6 +143,28 @@ describe('through libSQL', () => {
       expect([await call(removeBob), await owners()]).toEqual(['ok', []])
     },
   )
+
+  test.each(['at once', 'later'])('a stream that closes %s leaves ten minutes', async (when) => {
+    const { copy, connect, call } = openStreams()
+    const sender = connect()
+    if (when === 'later') await sender.codes(off)
+    await sender.send(...(when === 'later' ? [] : [execute(off)]), close)
+    await copy.clock.sleep(599_000)
+    expect(await call(removeBob)).toBe(refused)
+    await copy.clock.sleep(1000)
+    expect(await call(removeBob)).toBe('ok')
+  })
+
+  test.each([
+    'PRAGMA journal_mode = WAL',
+    'PRAGMA foreign_keys',
+    'PRAGMA user_version = 3',
+    'SELECT 1',
+  ])('%s does not use the OFF of its request', async (sql) => {
+    const { connect, call } = openStreams()
+    await connect().send({ type: 'sequence', sql: `PRAGMA foreign_keys==0; ${sql}` }, close)
+    expect(await call(removeBob)).toBe(refused)
+  })
 
   test('a stream with its own ON cascades beside a doubt', async () => {
     const { connect, call, owners } = openStreams()
