@@ -239,8 +239,8 @@ export const processWarnings: Advice = {
   KONTIKI_LONG_WRITE: 'A write to the database has run for 30 seconds, and delays later writes.',
   KONTIKI_INEXACT_CHANGES: `A write uses the SQL function changes(), whose result can be wrong until
     all members are up and run release 0.7 or later. Finish the upgrade, and start all members.`,
-  KONTIKI_FULL_TEXT_ROWID: `In a transaction, last_insert_rowid() is 0 after a write to an FTS3 or
-    FTS4 index. Use the lastInsertRowid of the result, RETURNING, or FTS5.`,
+  KONTIKI_FULL_TEXT_ROWID: `Until all members run release 0.11 or later, last_insert_rowid() is 0 in
+    a transaction after a write to an FTS3 or FTS4 index. Finish the upgrade, or use RETURNING.`,
   KONTIKI_HIDDEN_SQL: `A comment in a migration hides the SQL after it, because its line ends with
     CR alone. Use LF. If a database has already run that migration, keep its text, and add a
     migration with the hidden SQL.`,

@@ -34,19 +34,11 @@ export function rowidOf(driver: Pick<Driver, 'prepare'>, table: string): string 
  * delete the largest again. A check after the statement would find nothing there.
  */
 export function findRowidTriggerTables(programs: readonly (readonly Instruction[])[]): string[] {
-  const tablesOf = (some: typeof programs, isWanted: (step: Instruction) => boolean): string[] =>
-    some.flatMap((steps) => steps.filter(isWanted).flatMap((step) => tableOf(steps, step) ?? []))
   const isDelete = ({ opcode, p2 }: Instruction): boolean =>
     opcode === 'Delete' && !(p2 & noOpDeleteFlag)
   const [main = [], ...triggers] = programs
-  // Ignore jumps to instruction 1: every program ends with one, and it is not a loop.
-  const jumps = main.filter(
-    ({ opcode, p2 }) => /^(Goto|Next|Prev|SorterNext)$/.test(opcode) && p2 > 1,
-  )
-  const repeats = ({ at }: Instruction): boolean =>
-    jumps.some((jump) => jump.p2 <= at && at < jump.at)
   const severalTimes = [
-    ...tablesOf([main], (step) => step.opcode === 'NewRowid' && repeats(step)),
+    ...tablesOfRepeatedInserts(main),
     ...tablesOf(triggers, ({ opcode }) => opcode === 'Insert'),
   ]
   const [deleted, chosen] = [
@@ -54,6 +46,41 @@ export function findRowidTriggerTables(programs: readonly (readonly Instruction[
     tablesOf(programs, ({ opcode }) => opcode === 'NewRowid'),
   ]
   return [...new Set(deleted)].filter((one) => chosen.includes(one) && severalTimes.includes(one))
+}
+
+/**
+ * Returns the tables into which a statement inserts several rows while it calls
+ * `last_insert_rowid()`. A trigger on such a table makes SQLite compute all rows first.
+ */
+export function findTablesWithChainedRowids(main: readonly Instruction[]): string[] {
+  const isCall = ({ opcode, p4 }: Instruction): boolean =>
+    opcode === 'Function' && p4.startsWith('last_insert_rowid(')
+  return main.some(isCall) ? tablesOfRepeatedInserts(main) : []
+}
+
+export function chainedRowidError(): SqlError {
+  const what = 'last_insert_rowid() in an insert of several rows that can also delete rows'
+  const advice = 'pass the rowid as a parameter, or insert one row per statement'
+  return refusal(what, `its value would differ from that in SQLite; ${advice}`)
+}
+
+function tablesOfRepeatedInserts(main: readonly Instruction[]): string[] {
+  // Ignore jumps to instruction 1: every program ends with one, and it is not a loop.
+  const jumps = main.filter(
+    ({ opcode, p2 }) => /^(Goto|Next|Prev|SorterNext)$/.test(opcode) && p2 > 1,
+  )
+  const repeats = ({ at }: Instruction): boolean =>
+    jumps.some((jump) => jump.p2 <= at && at < jump.at)
+  return tablesOf([main], (step) => step.opcode === 'NewRowid' && repeats(step))
+}
+
+function tablesOf(
+  programs: readonly (readonly Instruction[])[],
+  isWanted: (step: Instruction) => boolean,
+): string[] {
+  return programs.flatMap((steps) =>
+    steps.filter(isWanted).flatMap((step) => tableOf(steps, step) ?? []),
+  )
 }
 
 /** Calls `run` with temporary triggers that refuse a rowid of `least` or more in the tables. */

@@ -4,7 +4,7 @@ import { beforeEach, expect, test } from 'vitest'
 import { collectWarnings } from '../../../../test/harness/warnings.ts'
 import { callsChanges, spoiledRowidText } from '../../src/engine/counters.ts'
 import { featureUseOf } from '../../src/engine/feature-use.ts'
-import { revision4 } from '../../src/engine/features.ts'
+import { revision4, revision6 } from '../../src/engine/features.ts'
 import type { Transaction } from '../../src/engine/procedures.ts'
 import { encode } from '../../src/engine/values.ts'
 import type { Database } from '../../src/index.ts'
@@ -108,9 +108,49 @@ test.each(['fts4', 'fts5'])('a write to an index of %s keeps both counters', asy
   expect(await copy.rows('SELECT * FROM counts')).toEqual([['2 3'], ['2 5']])
 })
 
-test('a transaction warns of last_insert_rowid() beside an index of FTS4', async () => {
+test.each(['fts3', 'fts4', 'fts5'])('a transaction keeps the rowid beside %s', async (module) => {
+  const copy = new SimulatedCopy()
+  await copy.write(
+    ...tables,
+    `CREATE VIRTUAL TABLE words USING ${module}(text)`,
+    'CREATE TABLE posts (id INTEGER PRIMARY KEY)',
+    "CREATE TRIGGER indexing AFTER INSERT ON posts BEGIN INSERT INTO words VALUES ('a'); END",
+  )
+  await copy.db.transaction(async (tx) => {
+    await tx.run('INSERT INTO posts VALUES (42)')
+    await tx.run('UPDATE posts SET id = id')
+    await tx.batch([{ sql: "INSERT INTO counts SELECT changes() || ' ' || last_insert_rowid()" }])
+  })
+  expect(await copy.rows('SELECT * FROM counts')).toEqual([['1 42']])
+})
+
+test('last_insert_rowid() is refused only where a check of rowids would change it', async () => {
+  const copy = new SimulatedCopy()
+  await copy.write('CREATE TABLE steps (id INTEGER PRIMARY KEY, name UNIQUE, previous)')
+  const row = (name: string) => `('${name}', last_insert_rowid())`
+  const add = (verb: string, rest: string) =>
+    copy.write(
+      "REPLACE INTO steps VALUES (10, 'a', NULL)",
+      `${verb} INTO steps (name, previous) VALUES ${rest}`,
+    )
+  await expect(add('REPLACE', `${row('x')}, ${row('y')}`)).rejects.toMatchObject({
+    code: 'REFUSED',
+    message: expect.stringContaining('pass the rowid as a parameter'),
+  })
+  await add('INSERT', `${row('b')}, ${row('c')}`)
+  await add('REPLACE', row('d'))
+  await add('REPLACE', `${row('e')}, ${row('f')} RETURNING id`)
+  copy.features = copy.features.filter((name) => name !== revision6)
+  await add('REPLACE', `${row('g')}, ${row('h')}`)
+  const links = await copy.rows('SELECT group_concat(previous ORDER BY id) FROM steps')
+  expect(links).toEqual([['10,11,10,10,10,10,10']])
+})
+
+test('before the sixth revision, a transaction warns of the rowid beside FTS4', async () => {
   const warnings = collectWarnings()
-  const { db } = new SimulatedCopy({ migrations: tables })
+  const copy = new SimulatedCopy({ migrations: tables })
+  copy.features = copy.features.filter((name) => name !== revision6)
+  const { db } = copy
   const write = () =>
     db.transaction((tx) => tx.run('INSERT INTO counts SELECT last_insert_rowid()'))
   await write()
