@@ -10,7 +10,9 @@ export interface ForeignKey {
   readonly parent: string
   readonly onDelete: string
   readonly onUpdate: string
-  readonly columns: { readonly from: string; readonly to: string }[]
+  /** Whether the child's definition has the word DEFERRED. SQLite does not list that for a key. */
+  readonly mayBeDeferred: boolean
+  readonly columns: { readonly from: string; readonly to: string; readonly isGenerated: boolean }[]
 }
 
 export interface KeySchema {
@@ -30,7 +32,10 @@ export interface Threat {
 
 const keysQuery = `SELECT child.name, key."table", key.on_delete, key.on_update,
     key.seq, key."from",
-    coalesce(key."to", (SELECT name FROM pragma_table_info(key."table") WHERE pk = key.seq + 1))
+    coalesce(key."to", (SELECT name FROM pragma_table_info(key."table") WHERE pk = key.seq + 1)),
+    child.sql LIKE '%initially%deferred%',
+    EXISTS (SELECT 1 FROM pragma_table_xinfo(key."table")
+      WHERE name = key."to" COLLATE NOCASE AND hidden > 1)
   FROM sqlite_schema child, pragma_foreign_key_list(child.name) key
   WHERE child.type = 'table' ORDER BY child.name, key.id, key.seq`
 
@@ -42,8 +47,10 @@ export async function readKeySchema(run: Run): Promise<KeySchema> {
   for (const row of await allRows(keysQuery, run)) {
     const [child = '', parent = '', onDelete = '', onUpdate = '', position, from = '', to = ''] =
       row.map(String)
-    if (position === '0') keys.push({ child, parent, onDelete, onUpdate, columns: [] })
-    keys.at(-1)?.columns.push({ from, to })
+    const [mayBeDeferred = false, isGenerated = false] = row.slice(-2).map(Boolean)
+    if (position === '0')
+      keys.push({ child, parent, onDelete, onUpdate, mayBeDeferred, columns: [] })
+    keys.at(-1)?.columns.push({ from, to, isGenerated })
   }
   const rows = await allRows(definitionsQuery, run)
   const definitions = rows.map(([name, sql]) => ({ table: comparableName(name), sql: String(sql) }))
@@ -72,7 +79,9 @@ export function findThreats(schema: KeySchema, statements: readonly string[]): T
   const threats: Threat[] = []
   for (const key of schema.keys.filter(({ parent }) => tables.has(comparableName(parent)))) {
     const names = ['rowid', '_rowid_', 'oid', ...key.columns.map(({ to }) => comparableName(to))]
-    if (names.some((name) => assigned.has(name)))
+    // The update of any column can change a generated one.
+    const mayFollow = assigned.size > 0 && key.columns.some(({ isGenerated }) => isGenerated)
+    if (mayFollow || names.some((name) => assigned.has(name)))
       threats.push({ key, kind: 'update', action: key.onUpdate })
     const deletes = deleted.has(comparableName(key.parent))
     const replaces = hasReplace || (deletes && texts.size > 1)

@@ -1,23 +1,10 @@
 /** What the text of a statement shows about the rows that it can remove. */
 import { outlineOf } from '../engine/outline.ts'
-import { firstWordOf, type Token } from '../engine/sql-text.ts'
-import { tablesIn } from '../engine/table-names.ts'
+import type { Token } from '../engine/sql-text.ts'
 
 /** Ignores case, and the quotes that SQL doubles within a name. */
 export function comparableName(name: unknown): string {
   return String(name).toLowerCase().replace(/['"`]/g, '')
-}
-
-export function namedTables(sql: string): string[] {
-  return tablesIn(outlineOf(sql)).map(comparableName)
-}
-
-/** Returns the target and then the sources of a statement that copies rows; otherwise nothing. */
-export function tablesOfCopy(sql: string): string[] {
-  if (!/^(insert|replace|create|with)$/.test(firstWordOf(sql)) || !/\bfrom\b/i.test(sql)) return []
-  const tokens = outlineOf(sql)
-  const isCopy = tokens.some(({ text, depth }) => text === 'from' && depth === 0)
-  return isCopy ? tablesIn(tokens).map(comparableName) : []
 }
 
 /** Whether SQL has the keyword REPLACE, as opposed to the function of that name. */

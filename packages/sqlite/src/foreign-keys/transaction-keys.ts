@@ -8,6 +8,7 @@ import { quotedName } from '../engine/driver.ts'
 import { droppedTable } from '../engine/dropped-table.ts'
 import { kindOf, SqlError } from '../engine/errors.ts'
 import { type KeySetting, parseForeignKeys, readsForeignKeys } from '../engine/pragma.ts'
+import { presumedRebuildSql } from '../engine/replaced-tables.ts'
 import { firstWordOf, isTemporaryDefinition } from '../engine/sql-text.ts'
 import type { PackedTable } from '../engine/values.ts'
 import {
@@ -27,7 +28,7 @@ import {
   readKeySchema,
   type Threat,
 } from './schema.ts'
-import { comparableName, namedTables, tablesOfCopy } from './statement-text.ts'
+import { comparableName } from './statement-text.ts'
 
 /** The setting under which a program expects a statement to run. */
 export type Expectation = KeySetting | 'unknown'
@@ -60,12 +61,8 @@ export class TransactionKeys {
   #schema: KeySchema | null = null
   /** The SQL of the temporary objects, whose triggers the schema does not show. */
   readonly #temporaryDefinitions: string[] = []
-  /** The parents that were dropped without a cascade, and have not been refilled from a copy. */
-  readonly #droppedTables = new Map<string, 'empty' | 'refilled'>()
   /** The queries that count orphans or lost references, with the counts that they must regain. */
   readonly #grownOrphans = new Map<string, number>()
-  /** The keys whose dropped parent has got new values, while its old child rows still exist. */
-  readonly #refilledKeys = new Set<ForeignKey>()
   #lastVerb = ''
 
   /** Makes the transaction follow the pragma of its connection. */
@@ -89,14 +86,12 @@ export class TransactionKeys {
     const expected = this.#hasOwnOff ? 'off' : ofConnection
     const verb = firstWordOf(sql)
     // A series of deletions, or of updates, can reach the children after their parents.
-    if (this.#grownOrphans.size > 0 && verb !== this.#lastVerb) await this.#checkOrphans(host)
-    if (this.#refilledKeys.size > 0) await this.#followOldChildren(sql, host)
+    if (this.#grownOrphans.size > 0 && verb !== this.#lastVerb) await this.checkCommit(host)
     try {
       if (expected === (this.areEnforced ? 'on' : 'off')) return await execute()
       this.#hasMetUnknownSetting ||= expected === 'unknown'
       if (changeVerbs.test(verb)) return await this.#runIfHarmless(sql, expected, execute, host)
       await this.#prepareDrop(droppedTable(sql), host)
-      if (verb === 'alter') this.#droppedTables.delete(namedTables(sql)[1] ?? '')
       return await execute()
     } finally {
       this.#lastVerb = verb
@@ -106,36 +101,15 @@ export class TransactionKeys {
 
   /** Ends the transaction if its commit would store rows that depend on the pragma. */
   async checkCommit(host: KeyHost): Promise<void> {
-    await this.#checkOrphans(host)
-    await this.#forgetEmptiedChildren(host)
-    if (this.#refilledKeys.size > 0) this.#refuse(host)
-  }
-
-  async #checkOrphans(host: KeyHost): Promise<void> {
     for (const [query, before] of this.#grownOrphans) {
       if ((await count(query, host)) > before) this.#refuse(host)
     }
     this.#grownOrphans.clear()
   }
 
-  /** The old child rows of a refilled table may be deleted, but not kept under another name. */
-  async #followOldChildren(sql: string, host: KeyHost): Promise<void> {
-    if (/^(drop|delete)$/.test(this.#lastVerb)) await this.#forgetEmptiedChildren(host)
-    const kept = firstWordOf(sql) === 'alter' ? namedTables(sql) : tablesOfCopy(sql)
-    for (const { child } of this.#refilledKeys) {
-      if (kept.includes(comparableName(child))) this.#refuse(host)
-    }
-  }
-
-  async #forgetEmptiedChildren(host: KeyHost): Promise<void> {
-    for (const key of this.#refilledKeys) {
-      if (!(await hasChildRows(key, host))) this.#refilledKeys.delete(key)
-    }
-  }
-
   #refuse(host: KeyHost): never {
     if (this.#hasMetUnknownSetting) return host.fail(unknownSettingError())
-    const problem = 'the statement needs a cascade, but foreign keys stay off until the commit'
+    const problem = 'the statement needs a cascade or check, but foreign keys stay off until COMMIT'
     return host.fail(lostCascadeError('SQLITE_CONSTRAINT_FOREIGNKEY', problem))
   }
 
@@ -154,8 +128,9 @@ export class TransactionKeys {
       if (comparableName(key.parent) !== table) continue
       if (comparableName(key.child) === table && key.onDelete !== 'RESTRICT') continue
       if (!(await hasChildRows(key, host))) continue
-      this.#droppedTables.set(table, 'empty')
-      return await this.#turnOff(host)
+      await this.#turnOff(host)
+      await host.run(presumedRebuildSql)
+      return
     }
   }
 
@@ -165,12 +140,10 @@ export class TransactionKeys {
     execute: () => Promise<PackedTable>,
     host: KeyHost,
   ): Promise<PackedTable> {
-    const isUnknown = expected === 'unknown'
-    if (this.#droppedTables.size > 0) await this.#followRefill(sql, host)
     const all = findThreats(await this.#readSchema(host), [sql, ...this.#temporaryDefinitions])
     // Keep all threats to such a key: UPDATE OR REPLACE deletes one parent, and moves another.
-    const actingKeys = all.filter(({ action }) => changesChildren(action)).map(({ key }) => key)
-    const threats = all.filter(({ key }) => isUnknown || actingKeys.includes(key))
+    const actingKeys = all.filter(actsAtOnce).map(({ key }) => key)
+    const threats = all.filter(({ key }) => expected === 'unknown' || actingKeys.includes(key))
     if (threats.length === 0) return await execute()
     await this.#turnOff(host)
     // Count the orphans now: by the commit, a new parent could have taken over their key.
@@ -190,24 +163,6 @@ export class TransactionKeys {
       if (threat.kind === 'update') this.#grownOrphans.set(cleared, await count(cleared, host))
     }
     return table
-  }
-
-  /** New values in a dropped table are no rebuild, so they must not get the old child rows. */
-  async #followRefill(sql: string, host: KeyHost): Promise<void> {
-    const table = namedTables(sql).find((name) => this.#droppedTables.has(name))
-    if (table === undefined || /^(delete|update)$/.test(firstWordOf(sql))) return
-    if (tablesOfCopy(sql).length > 0) {
-      this.#droppedTables.delete(table)
-      for (const key of this.#refilledKeys)
-        if (comparableName(key.parent) === table) this.#refilledKeys.delete(key)
-      return
-    }
-    if (this.#droppedTables.get(table) === 'refilled') return
-    this.#droppedTables.set(table, 'refilled')
-    for (const key of (await this.#readSchema(host)).keys) {
-      const wouldCascade = comparableName(key.parent) === table && changesChildren(key.onDelete)
-      if (wouldCascade && (await hasChildRows(key, host))) this.#refilledKeys.add(key)
-    }
   }
 
   /** Turns the keys off, unless an earlier statement has relied on one of their actions. */
@@ -235,13 +190,19 @@ export class TransactionKeys {
   }
 }
 
+/** Whether SQLite acts at the statement. The commit's own check does what a deferred key does. */
+function actsAtOnce({ key, action }: Threat): boolean {
+  return action !== 'NO ACTION' || !key.mayBeDeferred
+}
+
 /** Whether the next statements of the same kind may still do what a missed action would do. */
 function mayBeginSeries(sql: string, { kind, action }: Threat, expected: Expectation): boolean {
   const verb = firstWordOf(sql)
   const resetsChildren = action.startsWith('SET')
   if (verb === 'update') return kind === 'update' && !resetsChildren
-  const emptiesTable = !/\bwhere\b/i.test(sql)
-  return verb === 'delete' && expected === 'unknown' && (emptiesTable || !resetsChildren)
+  if (verb !== 'delete') return false
+  if (expected !== 'unknown') return !changesChildren(action)
+  return !resetsChildren || !/\bwhere\b/i.test(sql)
 }
 
 async function hasChildRows(key: ForeignKey, host: KeyHost): Promise<boolean> {

@@ -4,6 +4,7 @@ import type { CallClock } from 'kontiki/internal/library'
 import type { Database } from '../client/database.ts'
 import { clockOf } from '../client/statements.ts'
 import type { TransactionSettings } from '../client/transaction-settings.ts'
+import { droppedTable } from '../engine/dropped-table.ts'
 import { kindOf, refusal, SqlError } from '../engine/errors.ts'
 import { parsePragma } from '../engine/pragma.ts'
 import { tokensOf } from '../engine/sql-text.ts'
@@ -85,10 +86,8 @@ export class Connection {
   }
 
   /** Runs the statements between BEGIN and COMMIT as one write. */
-  async runTogether(statements: readonly BoundStatement[]): Promise<Table[]> {
-    const tables = await this.#session.tablesInSteps(statements, this.#callSettings)
-    await this.#shared.rebuilds.noteWrites(statements)
-    return tables
+  runTogether(statements: readonly BoundStatement[]): Promise<Table[]> {
+    return this.#session.tablesInSteps(statements, this.#callSettings)
   }
 
   /** Records that a transaction could not begin, or that `runTogether` has failed. */
@@ -166,10 +165,9 @@ export class Connection {
     }
     const { rebuilds } = this.#shared
     try {
-      const repair = () => rebuilds.dropAndRename(sql, nextSql)
-      const table = await this.#session.table(sql, params, this.#callSettings, repair)
-      if (kind === 'write') await rebuilds.noteWrites([bound])
-      return table
+      if (statement.verb === 'drop' && droppedTable(sql) !== null)
+        return await rebuilds.drop(this.#session, sql, nextSql ?? '', this.#callSettings)
+      return await this.#session.table(sql, params, this.#callSettings)
     } catch (error) {
       if (kind === 'query' && kindOf(error) === 'remoteLimit') {
         return await readInTransaction(this.#shared.db, bound, this.#callSettings)
@@ -182,7 +180,7 @@ export class Connection {
   async #begin(isReadOnly: boolean, savepoints: Open['savepoints']): Promise<void> {
     try {
       const transaction = await this.#session.begin(this.#callSettings)
-      this.#state.enter({ kind: 'open', transaction, isReadOnly, savepoints, writes: [] })
+      this.#state.enter({ kind: 'open', transaction, isReadOnly, savepoints })
     } catch (error) {
       await this.failBegin(error)
       throw error
@@ -202,7 +200,6 @@ export class Connection {
       case 'release':
       case 'rollbackTo':
         await transaction.exec(bound.sql)
-        if (statement.kind === 'rollbackTo') open.writes.push({ sql: bound.sql })
         if (followSavepoint(open.savepoints, statement) === 0) await this.#commit(open)
         return noResult
       case 'query':
@@ -214,12 +211,10 @@ export class Connection {
           throw new StatementError('SQLITE_READONLY', 'a read-only transaction cannot write')
         }
     }
-    const table = await transaction.table(bound.sql, bound.params)
-    if (statement.kind === 'write') open.writes.push({ sql: bound.sql })
-    return table
+    return await transaction.table(bound.sql, bound.params)
   }
 
-  async #commit({ transaction, writes }: Open): Promise<void> {
+  async #commit({ transaction }: Open): Promise<void> {
     try {
       await transaction.commit()
       this.#state.enter(autocommit)
@@ -227,7 +222,6 @@ export class Connection {
       await this.#rollBackInto({ kind: 'commitFailed', error })
       throw error
     }
-    await this.#shared.rebuilds.noteWrites(writes)
   }
 }
 

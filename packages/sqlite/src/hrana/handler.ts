@@ -6,7 +6,7 @@ import type { Database } from '../client/database.ts'
 import { clockOf } from '../client/statements.ts'
 import { lockSettingsOf, type TransactionSettings } from '../client/transaction-settings.ts'
 import { runPaced } from '../engine/paced.ts'
-import { checkDatabase, openSession } from '../session/session.ts'
+import { checkDatabase } from '../session/session.ts'
 import { type AccessCheck, accessCheckFor } from './access.ts'
 import type { SharedState } from './connection.ts'
 import { RequestError } from './errors.ts'
@@ -71,7 +71,7 @@ export function handlerWithAccessCheck(
   checkSwitch('extendedCodes', extendedCodes)
   lockSettingsOf(ofTransactions)
   if (settings.timeoutMs !== undefined) checkTime('timeoutMs', settings.timeoutMs)
-  const rebuilds = new Rebuilds(openSession(db, ofTransactions))
+  const rebuilds = new Rebuilds(db)
   const shared: SharedState = { db, settings: ofTransactions, rebuilds, doubts: new Map() }
   const clock = clockOf(db)
   const streams = new OpenStreams(clock)

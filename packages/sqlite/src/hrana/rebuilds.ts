@@ -5,113 +5,73 @@
  * the RENAME, and the client's own RENAME has nothing left to do.
  */
 
+import type { OperationSettings } from 'kontiki'
+import type { Database } from '../client/database.ts'
+import type { BatchStatement } from '../client/statements.ts'
 import { quotedName } from '../engine/driver.ts'
 import { droppedTable, renamedTo } from '../engine/dropped-table.ts'
-import { kindOf } from '../engine/errors.ts'
-import { outlineOf } from '../engine/outline.ts'
-import { comparableName } from '../foreign-keys/statement-text.ts'
-import type { Session } from '../session/session.ts'
-import { changedTable, indexOfVerb } from './changed-table.ts'
+import { kindOf, SqlError } from '../engine/errors.ts'
+import { tokensOf } from '../engine/sql-text.ts'
+import type { Table } from '../engine/values.ts'
+import type { StreamKeys } from '../foreign-keys/stream-keys.ts'
+import { noResult, type Session } from '../session/session.ts'
 
-/** A copy that is older at its table's DROP is the leftover of a failed migration. */
-const copyMs = 60_000
-
-/** Drizzle begins the name of a table's copy with this. */
+/** Drizzle begins the name of a table's copy with this. No other tool's name is as distinct. */
 const copyPrefix = '__new_'
-const copyPattern = new RegExp(copyPrefix, 'i')
+
+const sharedColumnsQuery = `SELECT old.name, old.type = copy.type
+  FROM pragma_table_info(?) old JOIN pragma_table_info(?) copy ON old.name = copy.name`
+
+type StreamSession = Session<StreamKeys>
 
 export class Rebuilds {
-  readonly #session: Session
+  readonly #db: Database
   /** The tables whose copy has been renamed ahead of the client's statement. */
   readonly #renamed = new Set<string>()
-  /** When each table's copy was last filled, unless a write has changed the table since. */
-  readonly #copies = new Map<string, number>()
-  /** Settles when all writes so far have been followed. */
-  #noted: Promise<unknown> = Promise.resolve()
 
-  constructor(session: Session) {
-    this.#session = session
-    this.#session.foreignKeys.set('off')
+  constructor(db: Database) {
+    this.#db = db
   }
 
-  /** Follows the statements of a write that has been committed, after those of earlier writes. */
-  noteWrites(statements: readonly { readonly sql: string }[]): Promise<void> {
-    const noted = this.#noted.then(() => this.#noteInSteps(statements))
-    this.#noted = noted.catch(() => {})
-    return noted
-  }
-
-  async #noteInSteps(statements: readonly { readonly sql: string }[]): Promise<void> {
-    const { clock } = this.#session
-    for (const [table, madeAt] of this.#copies) {
-      if (clock.now() >= madeAt + copyMs) this.#copies.delete(table)
+  /** Runs DROP TABLE. `nextSql` is the statement that follows in the same request, if any. */
+  async drop(
+    session: StreamSession,
+    sql: string,
+    nextSql: string,
+    settings: OperationSettings,
+  ): Promise<Table> {
+    const table = droppedTable(sql) ?? ''
+    const runWithRename = async (...statements: BatchStatement[]): Promise<boolean> => {
+      try {
+        await session.tables(statements, settings)
+      } catch (error) {
+        if (kindOf(error) === 'brokenKey' || Object(error).code === 'SQLITE_ERROR') return false
+        throw error
+      }
+      this.#renamed.add(table.toLowerCase())
+      return true
     }
-    const filled = new Set<string>()
-    for (const { sql } of statements) {
-      if (this.#copies.size === 0 && !copyPattern.test(sql)) continue
-      this.#noteWrite(sql, filled)
-      await clock.pace?.()
+    // After the stream's own ON, only an entry that also renames the copy notices lost child rows.
+    const cascades = session.foreignKeys.expectations()(sql) === 'on'
+    if (renamedTo(nextSql)?.toLowerCase() === table.toLowerCase()) {
+      const replace = () => runWithRename({ sql }, { sql: nextSql })
+      if (cascades && (await replace())) return noResult
+      return await session.table(sql, [], settings, replace)
     }
-  }
-
-  /** `filled` collects the tables whose copies the statement's transaction has filled. */
-  #noteWrite(sql: string, filled: Set<string>): void {
-    const outerTokens = outlineOf(sql).filter(({ depth }) => depth === 0)
-    const words = outerTokens.map(({ text }) => text)
-    if (words[0] === 'rollback') {
-      // ROLLBACK TO may have undone a copy, and so restored an outdated one.
-      for (const table of filled) this.#copies.delete(table)
-      filled.clear()
-      return
-    }
-    const verbAt = indexOfVerb(outerTokens)
-    if (words[verbAt] === 'select') return
-    const target = comparableName(changedTable(outerTokens.slice(verbAt + 1))?.name ?? '')
-    // CREATE TABLE IF NOT EXISTS may have left an outdated copy as it was.
-    const createsRows = words[0] === 'create' && words[2] !== 'if' && words.includes('as')
-    const addsRows = createsRows || words.includes('into')
-    if (addsRows && target.startsWith(copyPrefix)) {
-      const table = target.slice(copyPrefix.length)
-      this.#copies.set(table, this.#session.clock.now())
-      filled.add(table)
-    } else this.#copies.delete(target)
-  }
-
-  /** Waits until all writes have been followed, including those that are committed meanwhile. */
-  async #catchUp(): Promise<void> {
-    let awaited: Promise<unknown>
-    do {
-      awaited = this.#noted
-      await awaited
-    } while (awaited !== this.#noted)
-  }
-
-  #hasCurrentCopy(table: string): boolean {
-    const madeAt = this.#copies.get(comparableName(table)) ?? -Infinity
-    return this.#session.clock.now() < madeAt + copyMs
-  }
-
-  /**
-   * Handles a statement that would leave rows without their parent. Returns false unless it has run
-   * as a part of a rebuild. `nextSql` is the statement that follows in the same request, if any.
-   */
-  async dropAndRename(sql: string, nextSql = ''): Promise<boolean> {
-    const table = droppedTable(sql)
-    if (table === null) return false
-    await this.#catchUp()
-    const isNext = renamedTo(nextSql)?.toLowerCase() === table.toLowerCase()
-    // Without a script, only Drizzle's name for the copy is distinct enough to rely on.
-    if (!isNext && !this.#hasCurrentCopy(table)) return false
-    this.#copies.delete(comparableName(table))
-    const ofDrizzle = `ALTER TABLE ${quotedName(copyPrefix + table)} RENAME TO ${quotedName(table)}`
+    // Tools that drop all tables write IF EXISTS, and may meet the copy of a failed migration.
+    const check = tokensOf(sql)[2]?.text === 'if' ? null : await this.#checkOfCopy(table, settings)
+    if (check === null) return await session.table(sql, [], settings)
+    const rename = `ALTER TABLE ${quotedName(copyPrefix + table)} RENAME TO ${quotedName(table)}`
+    const replace = () => runWithRename(check, { sql }, { sql: rename })
     try {
-      await this.#session.tables([{ sql }, { sql: isNext ? nextSql : ofDrizzle }])
+      if (cascades && (await replace())) return noResult
+      await session.tables([check, { sql }], settings).catch(async (error) => {
+        if (kindOf(error) !== 'brokenKey' || !(await replace())) throw error
+      })
+      return noResult
     } catch (error) {
-      if (kindOf(error) === 'brokenKey' || Object(error).code === 'SQLITE_ERROR') return false
-      throw error
+      throw Object(error).code === 'CONDITION_FAILED' ? outdatedCopyError(table) : error
     }
-    this.#renamed.add(table.toLowerCase())
-    return true
   }
 
   /** Whether a statement has failed because it is a RENAME that has run already. True only once. */
@@ -119,4 +79,35 @@ export class Rebuilds {
     if (kindOf(error) !== 'missingTable') return false
     return this.#renamed.delete(renamedTo(sql)?.toLowerCase() ?? '')
   }
+
+  /** Returns a statement that fails if a table and its copy differ; null without a copy. */
+  async #checkOfCopy(table: string, settings: OperationSettings): Promise<BatchStatement | null> {
+    const { rows } = await this.#db.table(sharedColumnsQuery, [table, copyPrefix + table], settings)
+    if (rows.length === 0) return null
+    const [old, copy] = [quotedName(table), quotedName(copyPrefix + table)]
+    // Drizzle leaves the copy empty if its user has agreed to lose the rows.
+    if ((await this.#db.get(`SELECT 1 FROM ${copy}`, [], settings)) === undefined) return null
+    const values = rows.map(([name, hasSameType]) => comparable(quotedName(name), !hasSameType))
+    const from = (one: string): string => `SELECT ${values.join(', ')} FROM ${one}`
+    const differences = [
+      `(SELECT count(*) FROM ${old}) != (SELECT count(*) FROM ${copy})`,
+      `EXISTS (${from(old)} EXCEPT ${from(copy)})`,
+    ]
+    return { sql: `SELECT 1 WHERE ${differences.join(' OR ')}`, expectRows: 0 }
+  }
+}
+
+/** A column with a new type has converted its values between numbers and text. */
+function comparable(column: string, hasNewType: boolean): string {
+  const number = `CAST(${column} AS NUMERIC)`
+  return hasNewType
+    ? `iif(${number} = ${column}, ${number}, ${column})`
+    : `${column} COLLATE BINARY`
+}
+
+function outdatedCopyError(table: string): SqlError {
+  const problem = `${table} has other rows than its copy ${copyPrefix}${table}, and would lose them`
+  const advice =
+    'drop the copy, and rebuild the table while nothing writes to it, or in one transaction'
+  return new SqlError('REFUSED', `DROP TABLE is refused: ${problem}; ${advice}`)
 }

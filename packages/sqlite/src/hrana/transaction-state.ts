@@ -8,8 +8,6 @@ export interface Open {
   readonly isReadOnly: boolean
   /** The savepoints, if SAVEPOINT has begun the transaction. Releasing the first commits it. */
   readonly savepoints: string[] | null
-  /** The writes and each ROLLBACK TO, which `Rebuilds` follows after the commit. */
-  readonly writes: { readonly sql: string }[]
 }
 
 export type State =

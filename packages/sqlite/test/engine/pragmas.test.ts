@@ -2,7 +2,7 @@
 import { beforeEach, expect, onTestFinished, test } from 'vitest'
 import { Connection } from '../../src/engine/connection.ts'
 import { type Driver, openDriver } from '../../src/engine/driver.ts'
-import { revision5 } from '../../src/engine/features.ts'
+import { revision5, revision6 } from '../../src/engine/features.ts'
 import { parseForeignKeys } from '../../src/engine/pragma.ts'
 import { fixedSettings } from '../../src/engine/pragma-settings.ts'
 import { libsqlHandler } from '../../src/libsql.ts'
@@ -204,7 +204,7 @@ test.each([
   const copy = new SimulatedCopy({ migrations: [schema, rebuild] })
   expect(await copy.rows('SELECT * FROM notes')).toEqual([[1]])
   const old = new SimulatedCopy()
-  old.features = old.features.filter((name) => name !== revision5)
+  old.features = old.features.filter((name) => name !== revision5 && name !== revision6)
   await old.propose(['migrate', 1, schema])
   const applied = old.propose(['migrate', 2, rebuild])
   if (error !== null) await expect(applied).rejects.toThrow(error)

@@ -1,9 +1,8 @@
 /** The corners of the rule for `PRAGMA foreign_keys` that the generated sequences do not reach. */
-import { beforeEach, expect, test } from 'vitest'
+import { beforeEach, describe, expect, test } from 'vitest'
 import { foreignKeysOff as off, foreignKeysOn as on } from '../../src/engine/pragma.ts'
-import { Rebuilds } from '../../src/hrana/rebuilds.ts'
 import { libsqlHandler } from '../../src/libsql.ts'
-import { close, execute, RawStream, transactionBatch } from '../hrana/hrana.ts'
+import { close, execute, RawStream } from '../hrana/hrana.ts'
 import { requireDriver } from '../transactions/simulated.ts'
 import { addEve, family, open, remedy, removeBob, replaceBob, users } from './family.ts'
 
@@ -14,8 +13,6 @@ test.each([
   [family, [replaceBob]],
   [family, ['UPDATE users SET (id, name) = (7, name) WHERE id = 2', addEve]],
   [family, ['UPDATE users SET rowid = 7 WHERE id = 2', 'UPDATE users SET id = 2 WHERE id = 1']],
-  [family, ['DROP TABLE users', users, addEve]],
-  [family, ['DROP TABLE users', users, addEve, 'ALTER TABLE notes RENAME TO texts']],
   [family, ['UPDATE users SET id = 7 WHERE id = 2', 'UPDATE notes SET owner = NULL']],
   [family.replace('ON DELETE CASCADE', ''), [removeBob, addEve]],
   [family.replace('PRIMARY KEY', '$& ON CONFLICT REPLACE'), [addEve]],
@@ -95,127 +92,100 @@ test('the check sees a table that the transaction has created', async () => {
   await expect(batch(off, on, ...statements)).rejects.toThrow('needs a cascade')
 })
 
-test.each(['nothing', 'a pause', 'a write'])("Drizzle's copy, %s, and a DROP", async (between) => {
-  const { copy, owners } = open('streams')
-  const handler = libsqlHandler(copy.db, { insecure: true })
-  const send = async (sql: string) => (await new RawStream(handler).send(execute(sql), close))[0]
-  await send(users.replace('users', '__new_users'))
-  await send('INSERT INTO `__new_users` SELECT id, upper(name) FROM `users`')
-  if (between === 'a pause') await copy.clock.sleep(60_000)
-  if (between === 'a write') await send("INSERT INTO users VALUES (3, 'Eve')")
-  const { code } = await send('DROP TABLE users')
-  const expected = between === 'nothing' ? [undefined, ['BOB']] : ['SQLITE_CONSTRAINT', ['Bob']]
-  expect([code, await owners()]).toEqual(expected)
+test('the update of a generated key gives no row a new parent', async () => {
+  const schema = `CREATE TABLE users (name, id AS (lower(name)) UNIQUE);
+    CREATE TABLE notes (owner REFERENCES users (id) ON UPDATE CASCADE);
+    INSERT INTO users VALUES ('Bob'); INSERT INTO notes VALUES ('bob')`
+  const { batch, owners } = open('reserved', schema)
+  const statements = ["UPDATE users SET name = 'Max'", "INSERT INTO users VALUES ('BOB')"]
+  await expect(batch(off, on, ...statements)).rejects.toThrow('needs a cascade')
+  expect(await owners()).toEqual(['Bob'])
 })
 
-const copyUsers = 'INSERT INTO __new_users SELECT id, upper(name) FROM users'
-const addZoe = "INSERT INTO users VALUES (3, 'Zoe')"
-const oneByOne = (...statements: string[]) => statements.map((sql) => execute(sql))
+const withAction = (action: string) => family.replace(/ON DELETE.*CASCADE/, action)
 
-/** Sends the requests beside an outdated copy, and then DROP TABLE on another stream. */
-async function dropAfter(requests: object[]) {
-  const outdated = `${users.replace('users', '__new_users')}; CREATE TABLE __new_pets (name);
-    INSERT INTO __new_users VALUES (2, 'outdated')`
-  const { copy, owners } = open('streams', `${family}; ${outdated}`)
-  const handler = libsqlHandler(copy.db, { insecure: true })
-  await new RawStream(handler).send(...requests, close)
-  const [{ code }] = await new RawStream(handler).send(execute('DROP TABLE users'), close)
-  return [code, await owners()]
-}
-
-const refill = copyUsers.replace('INSERT', 'REPLACE')
-const createCopy = 'CREATE TABLE __new_users AS SELECT id, upper(name) name FROM users'
-const withReplace = 'WITH replace AS (SELECT 1)'
-// A table from CREATE TABLE AS has no primary key to which the notes could refer.
-const referToColumn = [
-  'DROP TABLE notes',
-  'CREATE TABLE notes (owner REFERENCES users (id))',
-  'INSERT INTO notes VALUES (2)',
-]
-const indexCopy = 'CREATE UNIQUE INDEX user_ids ON __new_users (id)'
-const countAfterWith = 'WITH a AS (SELECT 1) SELECT count(*) FROM users'
-
-test.each([
-  ['before another copy', oneByOne(refill, "INSERT INTO __new_pets VALUES ('Rex')")],
-  ['with a subquery', oneByOne(`${refill} WHERE id IN (SELECT owner FROM notes)`)],
-  ['after WITH', oneByOne(`WITH a AS (SELECT * FROM users) ${refill.replace(/users$/, 'a')}`)],
-  ['after WITH replace', oneByOne(`${withReplace} ${refill}`)],
-  ['with values', oneByOne("REPLACE INTO __new_users VALUES (2, 'BOB')")],
-  ['within a batch', [transactionBatch(refill, 'UPDATE __new_users SET id = id')]],
-  ['in a transaction', oneByOne('BEGIN', refill, 'COMMIT')],
-  ['with the name of its schema', oneByOne(refill.replace('__new', 'main.__new'))],
-  ['in upper case', oneByOne(refill.toUpperCase())],
-  ['by CREATE TABLE', oneByOne(...referToColumn, 'DROP TABLE __new_users', createCopy, indexCopy)],
-  [
-    'before an unrelated ROLLBACK TO',
-    oneByOne(refill, 'BEGIN', 'SAVEPOINT a', 'ROLLBACK TO a', 'COMMIT'),
-  ],
-  [
-    'before a query after WITH',
-    [execute(refill), transactionBatch('DELETE FROM __new_pets', countAfterWith)],
-  ],
-])('a copy that was filled %s replaces its table', async (_, requests) => {
-  expect(await dropAfter(requests)).toEqual([undefined, ['BOB']])
+test.each(['ON DELETE RESTRICT', ''])('after a rebuild, %j protects a parent', async (action) => {
+  const { batch, owners } = open('reserved', withAction(action))
+  await expect(batch(off, on, removeBob, addEve)).rejects.toThrow('foreign keys stay off')
+  expect(await owners()).toEqual(['Bob'])
+  await batch(off, on, 'DELETE FROM users', 'DELETE FROM notes', addEve)
+  expect(await owners()).toEqual([])
 })
 
-test.each([
-  ['only updated', oneByOne('UPDATE __new_users SET id = id')],
-  ['not created again', oneByOne(createCopy.replace('TABLE', 'TABLE IF NOT EXISTS'))],
-  ['rolled back', oneByOne('BEGIN', refill, 'ROLLBACK')],
-  ['undone', oneByOne('BEGIN', 'SAVEPOINT a', refill, 'ROLLBACK TO a', 'COMMIT')],
-  ['outdated by UPDATE OR IGNORE', oneByOne(refill, 'UPDATE OR IGNORE users SET name = name')],
-  ['outdated through its schema', oneByOne(refill, addZoe.replace('users', 'main.users'))],
-  ['outdated after WITH', oneByOne(refill, `WITH a AS (SELECT * FROM notes) ${addZoe}`)],
-  ['outdated after WITH replace', oneByOne(refill, `${withReplace} ${addZoe}`)],
-  ['outdated by ALTER TABLE', oneByOne(refill, 'ALTER TABLE main.users ADD COLUMN age')],
-  ['outdated by a batch', [execute(refill), transactionBatch(addZoe, 'SELECT 1')]],
-  ['outdated by a transaction', oneByOne(refill, 'BEGIN', addZoe, 'COMMIT')],
-  [
-    'outdated before a savepoint',
-    oneByOne(refill, 'BEGIN', addZoe, 'SAVEPOINT a', 'ROLLBACK TO a', 'COMMIT'),
-  ],
-])('a copy that was %s does not replace its table', async (_, requests) => {
-  expect(await dropAfter(requests)).toEqual(['SQLITE_CONSTRAINT', ['Bob']])
+test('after a rebuild, a deferred key lets a parent be inserted again', async () => {
+  const { batch, owners } = open('reserved', withAction('DEFERRABLE INITIALLY DEFERRED'))
+  await batch(off, on, removeBob, addEve)
+  expect(await owners()).toEqual(['Eve'])
 })
 
-test('a rebuild can name the schema in its DROP and its RENAME', async () => {
-  const { copy, owners } = open('streams')
-  const statements = oneByOne(
-    users.replace('users', '__new_users'),
-    copyUsers,
-    'DROP TABLE main.users',
-    'ALTER TABLE "main".__new_users RENAME TO users',
+describe.each([
+  ['with', family],
+  ['without', `${family}; DELETE FROM notes`],
+])("Drizzle's rebuild in separate calls, %s child rows,", (_, schema) => {
+  /** Copies the table, and lets `between` write past the handler, as another server does. */
+  async function push(between: string, columns = 'id INTEGER PRIMARY KEY, name, added') {
+    const { copy } = open('streams', schema)
+    const handler = libsqlHandler(copy.db, { insecure: true })
+    const send = async (sql: string) => (await new RawStream(handler).send(execute(sql), close))[0]
+    await send(`CREATE TABLE __new_users (${columns})`)
+    await send('INSERT INTO `__new_users` (id, name) SELECT id, name FROM `users`')
+    await copy.db.run(between)
+    const message =
+      (await send('DROP TABLE main.`users`')).message ??
+      (await send('ALTER TABLE "main".__new_users RENAME TO users')).message
+    return [message, (await copy.db.table('SELECT * FROM users ORDER BY id')).rows]
+  }
+
+  test.each(['id INTEGER PRIMARY KEY, name, added', 'id TEXT PRIMARY KEY, name TEXT, added'])(
+    'replaces the table: %s',
+    async (columns) => {
+      const rows = ['Ada', 'Bob'].map((name) => [expect.anything(), name, null])
+      expect(await push('UPDATE users SET name = name', columns)).toEqual([undefined, rows])
+    },
   )
-  const results = await new RawStream(libsqlHandler(copy.db, { insecure: true })).send(
-    ...statements,
+
+  test.each([
+    ["INSERT INTO users VALUES (3, 'Zoe')", [3, 'Zoe']],
+    ["UPDATE users SET name = 'ADA' WHERE id = 1", [1, 'ADA']],
+    ['DELETE FROM users WHERE id = 1', [2, 'Bob']],
+  ])('does not undo %s', async (sql, row) => {
+    const [message, rows] = await push(sql)
+    expect(message).toContain('other rows than its copy __new_users')
+    expect(rows).toContainEqual(row)
+  })
+})
+
+test.each([
+  ['DROP TABLE users', 'SELECT 1'],
+  ['DROP TABLE IF EXISTS users', "INSERT INTO __new_users VALUES (1, 'outdated')"],
+])('%s ignores a copy that is empty, or left over', async (drop, fill) => {
+  const copyOfUsers = users.replace('users', '__new_users')
+  const { copy } = open('streams', `${family}; DELETE FROM notes; ${copyOfUsers}; ${fill}`)
+  await new RawStream(libsqlHandler(copy.db, { insecure: true })).send(execute(drop), close)
+  await expect(copy.rows('SELECT * FROM users')).rejects.toThrow('no such table')
+})
+
+test('a script without the pragma cannot swap in other parents', async () => {
+  const { copy, owners } = open('streams')
+  const sql = `${users.replace('users', 'next')}; ${addEve.replace('users', 'next')};
+    DROP TABLE users; ALTER TABLE next RENAME TO users`
+  const [{ message }] = await new RawStream(libsqlHandler(copy.db, { insecure: true })).send(
+    { type: 'sequence', sql },
     close,
   )
-  expect(results.filter(({ code }) => code !== undefined)).toEqual([])
-  expect(await owners()).toEqual(['BOB'])
+  expect([message, await owners()]).toEqual([expect.stringContaining('has other rows'), ['Bob']])
 })
 
-/** Returns `Rebuilds` while it follows a long batch, and a check that it refuses the DROP. */
-async function followLongBatch() {
-  const { copy, orm } = open('streams', `${family}; ${users.replace('users', '__new_users')}`)
-  await copy.db.run(copyUsers)
-  const rebuilds = new Rebuilds(orm)
-  await rebuilds.noteWrites([{ sql: refill }])
-  const batch = rebuilds.noteWrites(Array(100).fill({ sql: refill }))
-  const expectRefusedDrop = () =>
-    expect(rebuilds.dropAndRename('DROP TABLE users')).resolves.toBe(false)
-  return { rebuilds, batch, expectRefusedDrop }
-}
-
-test.each(['during', 'after'])('a DROP %s a long batch sees the next write', async (when) => {
-  const { rebuilds, batch, expectRefusedDrop } = await followLongBatch()
-  const noted = Promise.all([batch, rebuilds.noteWrites([{ sql: addZoe }])])
-  if (when === 'after') await noted
-  await expectRefusedDrop()
-  await noted
-})
-
-test('a DROP sees a write that is committed while it waits for a long batch', async () => {
-  const { rebuilds, batch, expectRefusedDrop } = await followLongBatch()
-  const refusal = expectRefusedDrop()
-  await Promise.all([batch, rebuilds.noteWrites([{ sql: addZoe }]), refusal])
-})
+test.each(['a script', 'separate requests'])(
+  'after its ON, a stream loses no rows in %s',
+  async (way) => {
+    const { copy, owners } = open('streams')
+    const stream = new RawStream(libsqlHandler(copy.db, { insecure: true }))
+    await stream.codes(on, users.replace('users', '__new_users'))
+    await stream.codes('INSERT INTO __new_users SELECT * FROM users')
+    const sql = 'DROP TABLE users; ALTER TABLE __new_users RENAME TO users'
+    const request = way === 'a script' ? { type: 'sequence', sql } : execute('DROP TABLE users')
+    const [{ message }] = await stream.send(request)
+    expect([message, await owners()]).toEqual([expect.stringContaining('by a cascade'), ['Bob']])
+  },
+)
