@@ -3,26 +3,29 @@ import { connectStore, textCodec } from 'kontiki'
 import { expect, onTestFinished, test } from 'vitest'
 import { Store } from '../store.ts'
 
-test('each change warns if it replaces JSON by other text, and is made anyway', async () => {
+test('each change refuses to replace JSON by other text, unless the old value may be text', async () => {
   const cluster = await Store.make(['a'])
   onTestFinished(() => cluster.workplace.remove())
   await cluster.startAll()
   const store = connectStore({ servers: cluster.list, values: textCodec, timeoutMs: 60_000 })
   onTestFinished(() => store.close())
   const transaction = JSON.stringify({ do: [{ put: 'theme', value: 'dark' }] })
-  const changes: [before: string | null, args: string[], after: string, warns: boolean][] = [
-    ['"light"', ['put', 'theme', 'dark'], 'dark', true],
-    ['"light"', ['cas', 'theme', '"light"', 'dark'], 'dark', true],
-    ['"light"', ['txn', transaction], 'dark', true],
-    ['7', ['append', 'theme', 'x'], '7x', true],
-    ['"light"', ['put', 'theme', '"dark"'], '"dark"', false],
-    ['light', ['put', 'theme', 'dark'], 'dark', false],
-    [null, ['put', 'theme', 'dark'], 'dark', false],
+  const refusal = /nothing was changed: theme holds JSON, .*--not-json/
+  const changes: [before: string | null, args: string[], after: string, says?: RegExp][] = [
+    ['"light"', ['put', 'theme', 'dark'], '"light"', refusal],
+    ['"light"', ['cas', 'theme', '"light"', 'dark'], '"light"', refusal],
+    ['"light"', ['txn', transaction], '"light"', refusal],
+    ['{}', ['append', 'theme', 'x'], '{}', refusal],
+    ['"light"', ['put', 'theme', 'dark', '--not-json'], 'dark'],
+    ['7', ['append', 'theme', 'x'], '7x', /warning: theme holds JSON/],
+    ['"light"', ['put', 'theme', '"dark"'], '"dark"'],
+    ['light', ['put', 'theme', 'dark'], 'dark'],
+    [null, ['put', 'theme', 'dark'], 'dark'],
   ]
-  for (const [before, args, after, warns] of changes) {
+  for (const [before, args, after, says = /^$/] of changes) {
     await (before === null ? store.delete('theme') : store.put('theme', before))
     const { status, stderr } = await cluster.run(['kv', ...args, '--timeout', '1m'])
-    expect([status, (await store.get('theme'))?.value]).toEqual([0, after])
-    expect(stderr).toMatch(warns ? /^kontiki kv: warning: theme holds JSON, .*\n$/ : /^$/)
+    expect([status, (await store.get('theme'))?.value]).toEqual([says === refusal ? 1 : 0, after])
+    expect(stderr).toMatch(says)
   }
 })

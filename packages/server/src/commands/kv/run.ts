@@ -50,6 +50,7 @@ export interface KvSettings extends ClusterFlags {
   readonly encoding: Encoding
   readonly json?: true
   readonly verbose?: true
+  readonly notJson?: true
 }
 
 /** The name and key of an operation, for messages. */
@@ -81,6 +82,7 @@ export async function run(
     store: new Store(connection, bytesCodec),
     encoding: settings.encoding,
     isJson: settings.json === true,
+    allowsText: settings.notJson === true,
     signal,
     settings: () => ({ timeoutMs: Math.max(1, deadline - performance.now()), signal }),
   }
@@ -152,6 +154,8 @@ export interface OperationContext {
   readonly store: Store<Uint8Array>
   readonly encoding: Encoding
   readonly isJson: boolean
+  /** Whether a value that is not JSON may replace one that is. */
+  readonly allowsText: boolean
   /** Aborts when the command is interrupted. */
   readonly signal: AbortSignal
   /** Returns the options for one request: the time that is left, and the signal. */
