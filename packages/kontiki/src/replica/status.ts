@@ -81,7 +81,7 @@ export interface ServerStatus {
   readonly requestsWaiting: number
   /** The number of client queries without an answer. */
   readonly queriesWaiting: number
-  /** The watches of clients, workers and threads that wait here. Absent on earlier releases. */
+  /** The watches of clients, workers and threads that wait here. */
   readonly watchesWaiting?: number
   /** Number of saves that are not durable yet. */
   readonly savesPending: number
@@ -94,7 +94,7 @@ export interface ServerStatus {
   readonly writesBlocked?: string
   /**
    * Why this server is not current: it is no member, or it has not caught up with a leader since it
-   * started, lost data or came to need a copy. Absent if it is current, and on earlier releases.
+   * started, lost data or came to need a copy. Absent if it is current.
    */
   readonly notCurrent?: string
   /** True until the replay after a restart has passed its check, and then absent. */
@@ -126,7 +126,7 @@ export interface ServerStatus {
   readonly leaderContactMs: Milliseconds | null
   /** The range from which the election timeout is chosen. */
   readonly electionTimeoutMs: readonly [Milliseconds, Milliseconds]
-  /** Why the election timeout has its range, as a phrase. Absent on earlier releases. */
+  /** Why the election timeout has its range, as a phrase. */
   readonly electionTimeoutReason?: string
   /** The configured range. Present only while delays have lengthened the timeout. */
   readonly configuredElectionTimeoutMs?: readonly [Milliseconds, Milliseconds]
@@ -184,7 +184,7 @@ export interface ClusterStatus {
     /** The damage that was found last. */
     readonly latest: string | null
   }
-  /** True if the server runs with `discover`. Releases up to 0.2.0 report only `size`. */
+  /** True if the server runs with `discover`. */
   readonly discovers?: true
   /** With `discover`: the target number of voters while this server leads. */
   readonly size?: number

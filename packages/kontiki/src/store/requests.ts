@@ -68,7 +68,7 @@ export interface RangeRequest {
   readonly negativeRevision?: number
   /**
    * Adds `expiresAt` to the keys, and `dateMs` to the result. Only for the query of a page, or
-   * of one key without options. Earlier releases answer `malformed`.
+   * of one key without options.
    */
   readonly withExpiries?: boolean
 }
@@ -259,7 +259,7 @@ export type StoreQuery =
 
 /**
  * Reads the first keys of a range, as many as fit into a response. Unlike a range request, it
- * counts only the returned keys, not the whole range. Earlier releases answer `malformed`.
+ * counts only the returned keys, not the whole range.
  */
 export interface PageRequest
   extends Pick<RangeRequest, 'keys' | 'revision' | 'limit' | 'keysOnly' | 'withExpiries'> {

@@ -116,7 +116,7 @@ const outcomes = {
   failed: ['failed', ''],
   stopped: ['stopped', 'The program has stopped the run.'],
   lost: ['interrupted', 'The instance has crashed, or has lost the cluster.'],
-  unknown: ['unknown', 'The run has left no result. Earlier releases record none.'],
+  unknown: ['unknown', 'The run has left no result.'],
 } as const
 
 function Result({ of: { last, failures } }: Pick<CellProps, 'of'>): JSX.Element {
