@@ -13,7 +13,7 @@ import { Program, Workplace } from '../harness/running.ts'
 import { waitFor } from '../harness/waiting.ts'
 import { installRelease, lastRelease as recordedRelease } from './libraries.ts'
 
-const remedy = `runs Kontiki 0.9.0, which cannot work with ${releaseVersion}; upgrade all members to`
+const remedy = `runs Kontiki 0.9.0, which cannot work with ${releaseVersion}; upgrade all members`
 
 function lowerVersion(code: string): string {
   const lowered = code.replace(/(releaseVersion = )["'][^"']+["']/, '$1"0.9.0"')
