@@ -33,8 +33,9 @@ export interface PortSettingNames {
 const manual = 'docs/operations/tls.md'
 
 /**
- * Throws an {@link OptionError} if a credential is weak, or if other hosts can reach the port and it
- * lacks a credential or TLS. A weak credential is refused on loopback too, which a proxy can expose.
+ * Throws an {@link OptionError} if a credential is weak, or if other hosts can reach the port and
+ * it lacks a credential or TLS. A weak credential is refused on loopback too, because a proxy can
+ * expose the port.
  */
 export function checkPort(port: Port, names: PortSettingNames, insecure?: boolean): void {
   if (insecure === true) return
@@ -60,9 +61,9 @@ export function checkPort(port: Port, names: PortSettingNames, insecure?: boolea
   if (!isEncrypted) {
     throw new OptionError(
       names.tls,
-      `must be set, because the network could read the token and the data at ${placeOf(address)}. ` +
-        `If you trust the network, as behind a proxy that ends TLS, set ${names.insecure}: ` +
-        `see ${manual}#ports`,
+      'must be set, because the network could read the token and the data at ' +
+        `${placeOf(address)}. If you trust the network, as behind a proxy that ends TLS, set ` +
+        `${names.insecure}: see ${manual}#ports`,
     )
   }
 }
@@ -81,7 +82,7 @@ const loopback = new BlockList()
 loopback.addSubnet('127.0.0.0', 8)
 loopback.addAddress('::1', 'ipv6')
 
-/** Whether only this host can reach an address. No name but `localhost` is trusted to stay local. */
+/** Whether only this host can reach an address. Of all names, only `localhost` counts. */
 export function isLoopback(host: string): boolean {
   return host === 'localhost' || loopback.check(host, isIPv6(host) ? 'ipv6' : 'ipv4')
 }

@@ -80,15 +80,17 @@ export function secretsIn(given: unknown): string[] {
   )
 }
 
+/** Hex, a UUID, or 32 bytes in base64. No part of a generated password looks like this. */
+const completeSecret = /^([\da-f-]{32,}|[a-z\d+/]{43}=)$/i
+
 /**
  * Splits a line at its commas, unless they belong to one generated password. Then some part is too
- * short for a secret, and no part is a complete secret in hex or base64.
+ * short for a secret, and no part is evidently a complete one.
  */
 function secretsInLine(line: string): string[] {
   const parts = line.split(/\s*,\s*/)
   const isLong = (part: string): boolean => part.length >= credentialLengthMin
-  const isList =
-    parts.every(isLong) || parts.some((part) => isLong(part) && /^[\w+/=-]+$/.test(part))
+  const isList = parts.every(isLong) || parts.some((part) => completeSecret.test(part))
   return isList ? parts : [line]
 }
 
