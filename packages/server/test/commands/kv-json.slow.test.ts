@@ -3,7 +3,7 @@ import { connectStore, textCodec } from 'kontiki'
 import { expect, onTestFinished, test } from 'vitest'
 import { Store } from '../store.ts'
 
-test('each change refuses to replace JSON by other text, unless the old value may be text', async () => {
+test('no change replaces JSON by other text, unless the old value may be text', async () => {
   const cluster = await Store.make(['a'])
   onTestFinished(() => cluster.workplace.remove())
   await cluster.startAll()
