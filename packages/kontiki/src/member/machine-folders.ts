@@ -29,7 +29,6 @@ type Done = (error: Error | null) => void
 export interface FailedSyncRecord {
   readonly path: string
   readonly isSet: boolean
-  clear(): void
 }
 
 /** The folders of one data directory. A function may call `done` at once, and does not throw. */
@@ -90,13 +89,9 @@ export class MachineFolders {
     if (failedSync?.isSet !== true) return null
     const problem =
       'the on-disk state machines may have lost writes in a failed sync (if no member has ' +
-      `intact files, delete ${failedSync.path} and restart, to use the files as they are)`
+      `intact files, restore a backup, or delete ${failedSync.path} and restart, to use the ` +
+      'files as they are)'
     return Object.assign(new LocalFailure(problem), { code: 'CORRUPT' })
-  }
-
-  /** Trusts the files again after a failed sync. */
-  forgetFailedSync(): void {
-    this.#port.failedSync?.clear()
   }
 
   /** Throws if a sync has failed, or if a state machine finds that its files are gone. */

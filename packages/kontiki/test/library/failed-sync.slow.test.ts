@@ -1,5 +1,5 @@
 /** On-disk state machines whose sync has failed, or that a repair has closed, in real servers. */
-import { cpSync, existsSync } from 'node:fs'
+import { cpSync, existsSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { bytesOf, Notebook, textOf } from '../../../../test/harness/notebook.ts'
@@ -74,11 +74,15 @@ test('a state that is kept outside of its directory is restored too', async () =
   expect(again.isRestored()).toBe(true)
 })
 
-test('a lone member keeps its files, and warns once', async () => {
-  const again = await restartAfterFailedSync('EIO', 'a')
-  await again.reports(/^DAMAGE .* failed sync, and have no other copy/)
-  expect(await again.notes()).toBe('one')
-  expect(existsSync(again.marker)).toBe(false)
+test('a lone member refuses to start, until its marker is deleted', async () => {
+  const { places, member, takeSnapshot } = await start('a')
+  member.files.before = (call) => call === 'sync' && Promise.reject(errorWith('EIO'))
+  takeSnapshot()
+  await member.reports(/^error .* failed to sync/)
+  await member.server.close()
+  await expect(open(places, 'a')).rejects.toThrow(/failed sync .*delete .*sync.failed/)
+  rmSync(member.marker)
+  expect(await (await open(places, 'a')).notes()).toBe('one')
 })
 
 test('an error that is not that of a disk costs no copy', async () => {
