@@ -209,12 +209,9 @@ export const processWarnings: Advice = {
   KONTIKI_WATCH_REFUSED: `A server has [too many
     watches](../guide/channels.md#how-many-subscribers-fit). End some,
     or raise its \`service.watchesMax\`.`,
-  KONTIKI_STATE_CHANGED: `\`state()\` has a new field, but \`version\` is unchanged, or a
-    command has used the field too early. See
-    [new fields](../guide/changing-a-machine.md#new-fields).`,
-  KONTIKI_STATE_NOT_RECORDED: `The result of \`state()\` exceeds its
-    [limit](limits.md#state-machines), so later versions cannot add fields. Load large initial
-    data with commands.`,
+  KONTIKI_STATE_CHANGED: `A command has used a
+    [new field](../guide/changing-a-machine.md#new-fields) too early.
+    Check \`context.version\` first.`,
   KONTIKI_MIGRATION_FAILED: `A [migration](../guide/changing-a-machine.md#migrations) of a state
     machine has thrown or is not deterministic, so the new version is not active. Deploy a corrected
     program, or roll back.`,

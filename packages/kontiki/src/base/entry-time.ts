@@ -31,8 +31,13 @@ export function withEntryTime<Result>(
   code: object,
   action: () => Result,
 ): Result {
-  const [clock, outerNow, outerRandom] = [Date, Date.now, Math.random]
-  let [isOver, reads] = [false, 0]
+  // With `--frozen-intrinsics`, only the context has the entry's values.
+  if (!Object.isExtensible(Math)) return action()
+  const clock = Date
+  const outerNow = clock.now
+  const outerRandom = Math.random
+  let isOver = false
+  let reads = 0
   let numbers: Random | undefined
   // Both call the outer function, for the clock watch, and for code that keeps a reference to them.
   const now = (): number => {
@@ -46,20 +51,23 @@ export function withEntryTime<Result>(
     numbers ??= new Random(`Math.random ${index} ${seed.join()}`)
     return (numbers.uint32() * 2 ** 21 + (numbers.uint32() >>> 11)) / 2 ** 53
   }
-  Reflect.set(clock, 'now', now)
-  Reflect.set(Math, 'random', random)
+  clock.now = now
+  Math.random = random
   try {
     return needsDateClass(code) ? withDateClass(now, action) : action()
   } finally {
     isOver = true
-    Reflect.set(clock, 'now', outerNow)
-    Reflect.set(Math, 'random', outerRandom)
+    clock.now = outerNow
+    Math.random = outerRandom
   }
 }
 
 function needsDateClass(code: object): boolean {
-  const needs = createsCurrentDate.get(code) ?? currentDatePattern.test(String(code))
-  createsCurrentDate.set(code, needs)
+  let needs = createsCurrentDate.get(code)
+  if (needs === undefined) {
+    needs = currentDatePattern.test(String(code))
+    createsCurrentDate.set(code, needs)
+  }
   return needs
 }
 

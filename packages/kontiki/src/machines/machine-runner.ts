@@ -1,6 +1,7 @@
 /** Runs the definition of `defineMachine` on one server. */
 
 import { assert } from '../base/assert.ts'
+import { type EntryValues, withEntryTime } from '../base/entry-time.ts'
 import { Random } from '../base/random.ts'
 import { finish, type Steps } from '../base/steps.ts'
 import { warnOnce } from '../settings/index.ts'
@@ -16,6 +17,7 @@ import {
   LocalFailure,
   markAllUsed,
   primeChunks,
+  type ReplayDigest,
   type StateDigest,
   type StateMachine,
   synchronous,
@@ -80,7 +82,6 @@ export class MachineRunner implements StateMachine<Call, Call, Reply> {
   #state: unknown
   /** The default snapshot that is still encoding the state; null if there is none. */
   #pendingEncoding: StateEncoding | null = null
-  #areFieldsChecked = false
   #restoredBytes = 0
 
   constructor(definition: AnyDefinition<unknown>, host: MachineHost = realHost) {
@@ -106,7 +107,6 @@ export class MachineRunner implements StateMachine<Call, Call, Reply> {
       activated: (previous, states) => {
         this.#finishEncoding()
         this.#state = versions.activated(this.#state, previous, states[''])
-        this.#areFieldsChecked = false
       },
     }
     // Do not hash a state with a custom snapshot: fields that it omits may differ between servers.
@@ -119,11 +119,18 @@ export class MachineRunner implements StateMachine<Call, Call, Reply> {
     }
   }
 
-  digestForReplay(): StateDigest | null | undefined {
+  digestForReplay(): ReplayDigest | null | undefined {
     if (this.#hasher === undefined)
       return this.#restoredBytes > hashedSnapshotBytesMax ? null : undefined
     this.#hasher.fillsInDefaults = this.#versions.baseline?.isExact !== true
-    return this.#hasher.hash(this.#state, false, true)
+    const digest = this.#hasher.hash(this.#state, false, true)
+    return digest && { ...digest, isProvisional: this.#versions.baseline === null }
+  }
+
+  checkProgram(name: string): void {
+    const problem = this.#versions.problemOf(this.#state, this.#restoredBytes > 0)
+    if (problem === null) return
+    throw new LocalFailure(`the state machine${name && ` ${name}`} cannot start: ${problem}`)
   }
 
   /** Inserts a timestamp and a seed at the beginning of a call's JSON. */
@@ -139,14 +146,14 @@ export class MachineRunner implements StateMachine<Call, Call, Reply> {
 
   apply(call: Call | StampedCall, { index, term, timeMs }: ApplyContext): Reply {
     this.#finishEncoding()
-    if (!this.#areFieldsChecked) this.#versions.checkFields()
-    this.#areFieldsChecked = true
     const context = { index, term, timeMs, version: this.features.active?.version }
     if (this.#versions.baseline === null) return this.#execute('commands', call as Call, context)
     // The leader logged this command before timestamps were enabled. The client will resend it.
     if (!isStamped(call)) return { refusal: 'starting' }
-    const [dateMs, seed, ...rest] = call
-    return withStamp(context, dateMs, seed, () => this.#execute('commands', rest, context))
+    const [dateMs, seed, name, input] = call
+    const entry = { index, dateMs, seed: Buffer.from(seed, 'base64') }
+    const run = (): Reply => this.#execute('commands', [name, input], context, entry)
+    return withStamp(context, entry, seed, run)
   }
 
   stepsBeforeApply(): Steps<void> | null {
@@ -190,7 +197,6 @@ export class MachineRunner implements StateMachine<Call, Call, Reply> {
     else this.#state = restore === undefined ? yield* decodeTree(read) : restore(read)
     this.#pendingEncoding = null
     this.#versions.baseline = header?.baseline ?? null
-    this.#areFieldsChecked = false
     this.features.restore(features)
   }
 
@@ -203,7 +209,6 @@ export class MachineRunner implements StateMachine<Call, Call, Reply> {
     this.#state = state
     this.#pendingEncoding = null
     this.#versions.baseline = null
-    this.#areFieldsChecked = false
     this.features.restore(null)
   }
 
@@ -212,7 +217,12 @@ export class MachineRunner implements StateMachine<Call, Call, Reply> {
     assert(this.#pendingEncoding === null, 'the state changes only while no snapshot reads it')
   }
 
-  #execute(kind: 'commands' | 'queries', [name, input]: Call, context: object): Reply {
+  #execute(
+    kind: 'commands' | 'queries',
+    [name, input]: Call,
+    context: object,
+    entry?: EntryValues,
+  ): Reply {
     if (this.features.active === null) return { refusal: 'starting' }
     if (!this.features.has(`${kind}.${name}`)) return { refusal: 'inactive' }
     const execute = this.#definition[kind]?.[name] as AnyFunction | undefined
@@ -222,7 +232,8 @@ export class MachineRunner implements StateMachine<Call, Call, Reply> {
     const hasTypes = this.features.has(format2Feature)
     let value: unknown
     try {
-      value = execute(this.#state, input, context)
+      const run = (): unknown => execute(this.#state, input, context)
+      value = entry === undefined ? run() : withEntryTime(entry, execute, run)
     } catch (error) {
       if (hasTypes && error instanceof CommandRefused) return refusalWithReason(error)
       throw error
@@ -264,15 +275,20 @@ function isStamped(call: Call | StampedCall): call is StampedCall {
  * Adds `dateMs`, `seed` and `random` to the context while `action` runs. They are not enumerable,
  * and are removed afterwards, because a command may store its context in the state.
  */
-function withStamp(context: object, dateMs: number, seed: string, action: () => Reply): Reply {
+function withStamp(
+  context: object,
+  { dateMs, seed }: EntryValues,
+  seedText: string,
+  action: () => Reply,
+): Reply {
   let numbers: Random | undefined
   const random = (): number => {
-    numbers ??= new Random(seed)
+    numbers ??= new Random(seedText)
     return numbers.float()
   }
   const stamped: { dateMs?: number; seed?: Uint8Array; random?: () => number } = context
   Object.defineProperty(context, 'dateMs', { configurable: true, value: dateMs })
-  Object.defineProperty(context, 'seed', { configurable: true, value: Buffer.from(seed, 'base64') })
+  Object.defineProperty(context, 'seed', { configurable: true, value: seed })
   Object.defineProperty(context, 'random', { configurable: true, value: random })
   try {
     return action()

@@ -105,17 +105,24 @@ function warnOfUninitializedField(field: string): void {
   )
 }
 
-/** Returns the path of a field that `after` has and `before` lacks; null if there is none. */
-export function findNewField(
+/**
+ * Returns the path of a field that the new initial state (`after`) has, and that neither the old
+ * one (`before`) nor `state` has; null if there is none. `count++` on a missing field stores NaN.
+ */
+export function findMissingField(
   before: unknown,
   after: unknown,
+  state: unknown,
   seen: Set<unknown> = new Set(),
 ): string | null {
-  if (!isPlainObject(before) || !isPlainObject(after) || seen.has(after)) return null
+  if (!isPlainObject(state) || !isPlainObject(after) || seen.has(after)) return null
   seen.add(after)
-  for (const key of Object.keys(after)) {
-    if (!Object.hasOwn(before, key)) return key
-    const rest = findNewField(before[key], after[key], seen)
+  const known = isPlainObject(before) ? before : {}
+  for (const [key, initial] of Object.entries(after)) {
+    const isSpoilt = Number.isNaN(state[key]) && !Number.isNaN(initial)
+    const isMissing = !Object.hasOwn(state, key) || isSpoilt
+    if (isMissing && initial !== undefined && !Object.hasOwn(known, key)) return key
+    const rest = findMissingField(known[key], initial, state[key], seen)
     if (rest !== null) return `${key}.${rest}`
   }
   return null

@@ -6,7 +6,7 @@
 
 import { withDateClass } from '../base/entry-time.ts'
 import type { Steps } from '../base/steps.ts'
-import { quoted, warnOnce } from '../settings/index.ts'
+import { quoted } from '../settings/index.ts'
 import {
   type Activation,
   type ActiveFeatures,
@@ -26,7 +26,7 @@ import {
   type StateCopies,
   unrecordedState,
 } from './state-record.ts'
-import { findNewField, type Upgrade, upgradeState } from './state-upgrade.ts'
+import { findMissingField, type Upgrade, upgradeState } from './state-upgrade.ts'
 
 /**
  * The built-in feature that enables initial states in activation entries, timestamps in commands,
@@ -36,6 +36,10 @@ export const format2Feature = 'defineMachine format 2'
 
 /** Shifts the clock in a migration's second dry run. It changes every field of a date. */
 const dateShiftMs = 400 * 86_400_000 + 3_661_001
+
+const unrecordedText =
+  'the log cannot contain the result of state(), which is too large, is not a new object, or has ' +
+  'values that a snapshot cannot contain'
 
 /** The initial state of the active version, as snapshots store it. */
 export interface Baseline {
@@ -119,7 +123,6 @@ export class StateVersions {
     if (!this.#features.has(format2Feature)) return state
     // Keep the state if the entry only changes which features are marked as unused.
     if (includesFeatures(previous && markAllUsed(previous), markAllUsed(active))) return state
-    if (record === unrecordedState) warnOfUnrecordedState()
     // Take a snapshot, because a later program cannot replay the entries of an earlier release.
     if (previous !== null && this.baseline === null) this.#features.onSnapshotWanted()
     let next = state
@@ -139,18 +142,36 @@ export class StateVersions {
     return next
   }
 
-  /** Warns if `state()` has a new field although `version` was not increased. */
-  checkFields(): void {
-    const { active, known } = this.#features.offered
-    if (!this.baseline?.isExact || !includesFeatures(active, known)) return
-    if (this.baseline.record === this.#initialStateRecord || this.#hasOwnRestore) return
-    const field = findNewField(this.#decode(this.baseline.record), this.#definition.state())
-    if (field === null) return
-    warnOnce(
-      'KONTIKI_STATE_CHANGED',
-      `state() has the field ${quoted(field)}, which version ${known.version} of the state ` +
-        'machine did not have when it became active: increase version, so that the field is added',
+  /** Returns why this program's `state()` does not fit the current state; null if it does. */
+  problemOf(state: unknown, isRestored: boolean): string | null {
+    const { active, known } = this.#features
+    if (active === null || known.version > active.version) {
+      const isRecorded = this.offered(state, isRestored)[''] !== unrecordedState
+      return isRecorded ? null : this.#problemOfUnrecorded(state)
+    }
+    // The activation of a new command also adds fields.
+    if (!includesFeatures(markAllUsed(active), known)) return null
+    const record = this.baseline?.record ?? unrecordedState
+    if (record === unrecordedState || this.#hasOwnRestore) return null
+    const field = findMissingField(this.#decode(record), this.#definition.state(), state)
+    if (field === null) return null
+    return (
+      `state() has the field ${quoted(field)}, which version ${known.version} did not have when ` +
+      'it became active; increase version, so that the field is added; in development, you can ' +
+      'also delete the data directory'
     )
+  }
+
+  /** The log must contain the initial state of a new version, unless it has never had one. */
+  #problemOfUnrecorded(state: unknown): string | null {
+    const { active, known } = this.#features
+    if (active === null || this.baseline?.isExact === true) {
+      return `${unrecordedText}; return a small new state, and fill it with a command`
+    }
+    if (this.migrates(known) || this.#isStateShared(state)) return null
+    const field = findMissingField(undefined, this.#definition.state(), state)
+    if (field === null) return null
+    return `${unrecordedText}; add its field ${quoted(field)} in migrate[${known.version}]`
   }
 
   get #hasOwnRestore(): boolean {
@@ -159,7 +180,7 @@ export class StateVersions {
 
   /** Whether `state()` returns the live state object, which a custom `restore` may overwrite. */
   #isStateShared(state: unknown): boolean {
-    return this.#hasOwnRestore && this.#definition.state() === state
+    return this.#hasOwnRestore && Object(state) === state && this.#definition.state() === state
   }
 
   #upgradeOrFail(state: unknown, previous: Features, record: string | undefined): unknown {
@@ -194,13 +215,4 @@ export class StateVersions {
   #decode(record: string): unknown {
     return record === unrecordedState ? undefined : decodeRecordedState(record, this.#definition)
   }
-}
-
-function warnOfUnrecordedState(): void {
-  warnOnce(
-    'KONTIKI_STATE_NOT_RECORDED',
-    'the result of state() is too large for the log, is not a new object, or has values that a ' +
-      'snapshot cannot contain. New fields are not added, and servers can differ if a later ' +
-      'version changes state(): return a small new state, and fill it with a command',
-  )
 }

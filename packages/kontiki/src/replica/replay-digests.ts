@@ -1,10 +1,10 @@
 /** Computes digests of a program's states that a restart and a correct deploy leave unchanged. */
 import { utf8Encode } from '../base/bytes.ts'
 import { crc32 } from '../base/crc32.ts'
-import type { ProgramMachine, Runner, StateDigest } from '../state-machine/index.ts'
+import type { ProgramMachine, ReplayDigest, Runner } from '../state-machine/index.ts'
 import { SnapshotDigests } from './snapshot-digests.ts'
 
-export interface MachineDigest extends Omit<StateDigest, 'basis'> {
+export interface MachineDigest extends Omit<ReplayDigest, 'basis'> {
   readonly name: string
   /** Only digests with equal keys are compared. */
   readonly key: number
@@ -40,7 +40,7 @@ export function replayDigests(
         if (found === null) return null
         const key = crc32(utf8Encode(`${name} ${own?.basis ?? 'snapshot'}`), 0)
         const doubts = { isOfSnapshot: !own, hasReadClock: clockWatch?.wasRead === true }
-        return { name, key, digest: found.digest >>> 0, bytes: found.bytes, ...doubts }
+        return { ...found, name, key, digest: found.digest >>> 0, ...doubts }
       })
 }
 
@@ -50,7 +50,7 @@ export function watchClock(runner: Runner, isOn: boolean): void {
 }
 
 /** Returns undefined if the state machine's snapshot must be hashed instead. */
-function ownDigestOf(machine: ProgramMachine): StateDigest | null | undefined {
+function ownDigestOf(machine: ProgramMachine): ReplayDigest | null | undefined {
   try {
     return (machine.digestForReplay ?? machine.digestState)?.call(machine)
   } catch {

@@ -290,9 +290,9 @@ export class ReplayRecorder {
       this.#store()
     }
     if (this.#replayCheck.acceptsChanges === true) return
-    for (const { name, key } of this.#exactDigests) {
+    for (const { name, key, isProvisional } of this.#exactDigests) {
       const against = this.#agreement.votersAgainst(index, key)
-      if (against.length === 0) continue
+      if (against.length === 0 || isProvisional === true) continue
       this.#parts.stop(differentStateError(this.#parts.state.id, name, index, against))
       return
     }

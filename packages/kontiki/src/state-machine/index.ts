@@ -29,7 +29,7 @@ export {
   ProgramOutdated,
   qualifiedFeatures,
 } from './features.ts'
-export type { ClockWatch, PendingQuery, ProgramMachine, Runnable } from './runner.ts'
+export type { ClockWatch, PendingQuery, ProgramMachine, ReplayDigest, Runnable } from './runner.ts'
 export { hashedSnapshotBytesMax, Runner, runnerOf } from './runner.ts'
 export type { SessionCommand } from './session-encoding.ts'
 export {

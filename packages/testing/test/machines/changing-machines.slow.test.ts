@@ -28,7 +28,8 @@ function onEarlierRelease<M extends Machine<unknown, unknown>>(machine: M): M {
     const one = create(host)
     const features = one.features as NonNullable<typeof one.features>
     const names = features.known.names.filter((name) => !name.startsWith('defineMachine'))
-    Object.assign(features, { known: { ...features.known, names }, hooks: null })
+    const known = { ...features.known, names }
+    Object.assign(features, { known, hooks: null, established: () => [] })
     return one
   }
   return machine
@@ -198,10 +199,15 @@ describe.each(['alone', 'in a store'])('a state machine %s', (place) => {
   })
 
   test('keeps its state when only Kontiki is upgraded, and can change it afterwards', async () => {
-    const { calls, deploy } = start(place, onEarlierRelease(program(1, first)))
+    const { cluster, calls, deploy, programs } = start(place, onEarlierRelease(program(1, first)))
     await calls.commands.take('1A')
     await calls.commands.forget('admin')
-    await deploy(program(1, first))
+    // Such a release cannot run beside this one.
+    for (const id of cluster.serverIds) {
+      programs.set(id, program(1, first))
+      cluster.restart(id)
+    }
+    await cluster.run(5000)
     await deploy(third)
     expect(await calls.queries.all()).toEqual({
       taken: ['1A'],
@@ -256,13 +262,22 @@ test('a new command brings its fields along, also into frozen objects', async ()
   expect(await calls.queries.all()).toEqual(state())
 })
 
-test('a new field alone causes a warning, and no difference', async () => {
-  const warned = warnings()
-  const { calls, deploy } = start('alone', program(1, first))
+test.each(['alone', 'in a store'])('a new field without a version is refused %s', async (place) => {
+  const { calls, deploy } = start(place, program(1, first))
   await calls.commands.take('1A')
-  await deploy(program(1, () => ({ ...first(), config: { color: 'red', size: 3 } })))
-  expect(await calls.queries.all()).toEqual({ ...first(), seats: ['1A'] })
-  expect(warned()).toMatch(/state\(\) has the field 'config.size'.*increase version/)
+  const state = () => ({ ...first(), config: { color: 'red', size: 3 } })
+  await expect(deploy(program(1, state), ['s1'])).rejects.toThrow(
+    /state\(\) has the field 'config.size'.*increase version/,
+  )
+})
+
+test('a field that a command has deleted or created is not missing', async () => {
+  const own = { commands: { ...commands, count: (state: Any) => (state.count ??= 1) } }
+  const { calls, deploy } = start('alone', program(1, first, own))
+  await calls.commands.forget('admin')
+  await (calls.commands as Any).count()
+  await deploy(program(1, () => ({ ...first(), count: 0 }), own))
+  expect(await calls.queries.all()).toEqual({ ...first(), users: {}, count: 1 })
 })
 
 test.each(['s1', 's2', 's3'])('a new cluster has the oldest program, on %s', async (old) => {
@@ -281,14 +296,30 @@ test('all servers have the same state even if state() is random', async () => {
   expect(await calls.queries.all()).toEqual(state)
 })
 
-test('an initial state that is too large for the log still works, with a warning', async () => {
-  const warned = warnings()
-  const noise = randomBytes(300 * 1024).toString('base64')
-  const machine = program(1, () => ({ ...first(), noise }))
-  const cluster = openCluster(1, { machine })
+const noise = randomBytes(300 * 1024).toString('base64')
+const large = () => ({ ...first(), noise })
+
+test('an initial state that is too large for the log is refused', async () => {
+  const cluster = openCluster(1, { machine: program(1, large) })
   opened.push(cluster)
-  expect(await cluster.commands.take('1A')).toBe(true)
-  expect(warned()).toMatch(/too large for the log/)
+  await expect(cluster.commands.take('1A')).rejects.toThrow(/too large.*fill it with a command/)
+  const { calls, deploy } = start('alone', program(1, first))
+  await calls.commands.take('1A')
+  await expect(deploy(program(2, large), ['s1'])).rejects.toThrow(/too large/)
+})
+
+test('a stored state that began too large opens, and gets new fields by migrations', async () => {
+  const unchecked = program(1, large)
+  const create = unchecked.create.bind(unchecked)
+  unchecked.create = (host) => Object.assign(create(host), { checkProgram() {} })
+  const { calls, deploy } = start('alone', unchecked)
+  await calls.commands.take('1A')
+  await deploy(program(1, large))
+  const migrate = { 2: (state: Any) => void Object.assign(state, { fund: 0 }) }
+  await deploy(program(2, () => ({ ...large(), fund: 0 }), { migrate }))
+  expect(await calls.queries.all()).toMatchObject({ seats: ['1A'], fund: 0 })
+  const third = program(3, () => ({ ...large(), fund: 0, more: 0 }), { migrate })
+  await expect(deploy(third, ['s1'])).rejects.toThrow("add its field 'more' in migrate[3]")
 })
 
 test('a missing field counts as a difference between states', async () => {
