@@ -21,9 +21,14 @@ x-server: &server
     KONTIKI_MISSING_VOTER: 60s
     # Keep this value under 32 characters, so that it is refused if a tool does not expand it.
     KONTIKI_SECRET: ${KONTIKI_SECRET:?required}
-    # For a SQLite database, together with the service kontiki-sql. See docs/guide/libsql.md.
+    # For a SQLite database, enable the following lines. See docs/guide/libsql.md.
     # KONTIKI_SQL_LISTEN: "[::]:8080"
     # KONTIKI_AUTH_TOKEN: ${KONTIKI_AUTH_TOKEN:?is required}
+    # KONTIKI_SQL_CERT_FILE: /etc/kontiki/sql/tls.crt
+    # KONTIKI_SQL_KEY_FILE: /etc/kontiki/sql/tls.key
+  # secrets:
+  #   - { source: sql-cert, target: /etc/kontiki/sql/tls.crt }
+  #   - { source: sql-key, target: /etc/kontiki/sql/tls.key }
     # That port has no TLS, because only the containers of this project can reach it.
     # KONTIKI_INSECURE: "true"
 
@@ -33,7 +38,8 @@ services:
   kontiki-b: { <<: *server, volumes: ["data-b:/var/lib/kontiki"] }
   kontiki-c: { <<: *server, volumes: ["data-c:/var/lib/kontiki"] }
   # With `--profile sql`: the address for libSQL's clients, http://kontiki-sql:8080. The name
-  # `kontiki` would not do: it leads to any server, even to one that cannot serve.
+  # `kontiki` would not do: it leads to any server, even to one that cannot serve. Only the
+  # connections from the proxy to the servers have TLS, so do not publish its port.
   kontiki-sql:
     image: haproxy:lts
     profiles: [sql]
@@ -43,8 +49,16 @@ services:
       SQL_SERVER_A: kontiki-a:8080
       SQL_SERVER_B: kontiki-b:8080
       SQL_SERVER_C: kontiki-c:8080
+      SQL_CA_FILE: /run/secrets/sql-ca
+    secrets: [sql-ca]
     volumes:
       - ./haproxy.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro
+
+# Only for the database. The user 1000 must be able to read the key, and all users ca.crt.
+secrets:
+  sql-cert: { file: ./sql/tls.crt }
+  sql-key: { file: ./sql/tls.key }
+  sql-ca: { file: ./sql/ca.crt }
 
 volumes:
   data-a:
