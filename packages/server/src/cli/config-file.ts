@@ -81,7 +81,9 @@ function entriesIn(path: string): ConfigEntry[] {
   const [problem] = [...document.errors, ...document.warnings]
   if (problem !== undefined) {
     const reason = problem.code === 'MULTIPLE_DOCS' ? 'use only one document' : problem.message
-    const remedy = yamlErrorAdvice[problem.code]
+    const remedy = /[\u00a0\u202f]/.test(text)
+      ? 'the file has no-break spaces, which YAML does not count as spaces'
+      : yamlErrorAdvice[problem.code]
     const advice = remedy === undefined ? '' : `; ${remedy}`
     throw new Error(`${placeOf(problem.pos[0])}: invalid YAML: ${reason}${advice}`)
   }

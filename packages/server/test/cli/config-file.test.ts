@@ -80,6 +80,10 @@ test('another encoding is refused with its line', async () => {
   await expect(optionsWith(text)).rejects.toThrow(/k.yaml: line 2 is not valid UTF-8/)
 })
 
+test('a no-break space is named as the cause of invalid YAML', async () => {
+  await expect(optionsWith('id:\u00a0a\njoin: true')).rejects.toThrow('has no-break spaces')
+})
+
 test('flags and the environment take precedence, also to turn a switch off', async () => {
   onTestFinished(() => void vi.unstubAllEnvs())
   vi.stubEnv('KONTIKI_DATA_DIR', 'variable').stubEnv('KONTIKI_BOOTSTRAP', '0')
