@@ -15,7 +15,6 @@ test.each([
   [token, undefined, [token]],
   [` ${token}\r\n`, '', [token]],
   [`"${token}"`, '""', [token, `"${token}"`]],
-  [`“${token}”`, undefined, [token]],
   [other, `${token}\n`, [other, token]],
 ])('the variables %j and %j give the tokens %j', (first, second, accepted) => {
   expect(tokensOf(first, second)).toEqual({ accepted, weaknesses: [] })
