@@ -13,7 +13,7 @@ declare const TextDecoder: new (
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
 
 /** Up to this many bytes, a loop decodes ASCII faster than a call of TextDecoder. */
-const loopDecodeBytesMax = 32
+const loopDecodeBytesMax = 16
 
 /** Encodes a string as UTF-8. A lone surrogate becomes U+FFFD, as with TextEncoder. */
 export function utf8Encode(text: string): Uint8Array {
