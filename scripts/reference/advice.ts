@@ -99,7 +99,7 @@ const sqlError: Advice = {
     that its callback writes through \`tx\`, and not through \`db\`.`,
   CONDITION_FAILED: 'A statement of a batch did not return or change `expectRows` rows.',
   PROCEDURE_FAILED: 'The procedure threw an exception. The message is that of the exception.',
-  NOT_ACTIVE: `Not all members have this procedure, or transactions, yet. Check the name of the
+  NOT_ACTIVE: `Not all members have this procedure yet. Check the name of the
     procedure, and finish the deploy.`,
   MIGRATION_CHANGED: `A migration differs from the script that the cluster has run. Restore the
     old script, and add a new one.`,
@@ -234,8 +234,6 @@ export const processWarnings: Advice = {
   KONTIKI_SLOW_IMPORT: `A step of \`db.import\` has taken five seconds. If a member warns with
     \`DISK_FULL\`, free the space that the message names, and the import continues.`,
   KONTIKI_LONG_WRITE: 'A write to the database has run for 30 seconds, and delays later writes.',
-  KONTIKI_INEXACT_CHANGES: `A write uses the SQL function changes(), whose result can be wrong until
-    all members are up and run release 0.7 or later. Finish the upgrade, and start all members.`,
   KONTIKI_FULL_TEXT_ROWID: `Until all members run release 0.11 or later, last_insert_rowid() is 0 in
     a transaction after a write to an FTS3 or FTS4 index. Finish the upgrade, or use RETURNING.`,
   KONTIKI_HIDDEN_SQL: `A comment in a migration hides the SQL after it, because its line ends with

@@ -1,6 +1,5 @@
 /** Reads the script of a migration. It is one transaction, and checks foreign keys at its end. */
 import { parseForeignKeys, withSingleEquals } from './pragma.ts'
-import { dependsOnRevision5 } from './pragma-use.ts'
 import { firstWordOf, statementsOf, tokensOf } from './sql-text.ts'
 
 export interface MigrationScript {
@@ -49,14 +48,6 @@ function findDeletesAfterOn(statements: readonly string[]): number[] {
     isOn = (parseForeignKeys(sql) ?? (isOn ? 'on' : 'off')) === 'on'
     return isOn && isDelete(sql) && !isDelete(statements[at + 1]) ? at : []
   })
-}
-
-export function migrationNeedsRevision5(script: string): boolean {
-  if (!/pragma/i.test(script)) return false
-  const { steps, hasKeysOff } = readMigration(script, { isRevision5: false, isRevision6: false })
-  if (!hasKeysOff && readMigration(script, { isRevision5: true, isRevision6: false }).hasKeysOff)
-    return true
-  return steps.some((sql) => parseForeignKeys(sql) === 'off' || dependsOnRevision5(sql))
 }
 
 /** Whether a statement can delete a parent and give its key to another row, unseen at the end. */

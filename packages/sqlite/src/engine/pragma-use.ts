@@ -1,6 +1,6 @@
 /** Finds the pragmas that an entry can contain only under `revision5`. */
 import { SqlError } from './errors.ts'
-import { checkedLengthMax, parse, type StatementContext } from './sql-text.ts'
+import { checkedLengthMax, parse } from './sql-text.ts'
 
 const mentionsPragma = /\bpragma(\b|_)/i
 
@@ -9,16 +9,12 @@ const mentionsPragma = /\bpragma(\b|_)/i
  * under them, so that the activation changes no result of a working program.
  */
 export function isLeftToRevision5(sql: string): boolean {
-  return sql.length <= checkedLengthMax && mentionsPragma.test(sql) && !isAccepted(sql, 'entry')
+  return sql.length <= checkedLengthMax && mentionsPragma.test(sql) && !isAcceptedEarlier(sql)
 }
 
-export function dependsOnRevision5(sql: string): boolean {
-  return isLeftToRevision5(sql) && isAccepted(sql, 'revision5Entry')
-}
-
-function isAccepted(sql: string, context: StatementContext): boolean {
+function isAcceptedEarlier(sql: string): boolean {
   try {
-    return parse(sql, context, true).nonDeterministicError === null
+    return parse(sql, 'entry', true).nonDeterministicError === null
   } catch (error) {
     if (error instanceof SqlError) return false
     throw error

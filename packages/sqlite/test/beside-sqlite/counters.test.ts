@@ -1,12 +1,10 @@
-/** `changes()` before and after the feature that makes it exact, and its first use. */
+/** `changes()` before and after the feature that makes it exact. */
 import { openCluster } from '@kontiki/testing'
 import { beforeEach, expect, test } from 'vitest'
 import { collectWarnings } from '../../../../test/harness/warnings.ts'
-import { callsChanges, spoiledRowidText } from '../../src/engine/counters.ts'
-import { featureUseOf } from '../../src/engine/feature-use.ts'
+import { spoiledRowidText } from '../../src/engine/counters.ts'
 import { revision4, revision6 } from '../../src/engine/features.ts'
 import type { Transaction } from '../../src/engine/procedures.ts'
-import { encode } from '../../src/engine/values.ts'
 import type { Database } from '../../src/index.ts'
 import { newFolder } from '../copy.ts'
 import { requireDriver, SimulatedCopy } from '../transactions/simulated.ts'
@@ -24,52 +22,15 @@ function withoutFeature(folder?: string): SimulatedCopy {
   return copy
 }
 
-test.each([
-  ['SELECT CHANGES ( )', true],
-  ['SELECT "changes"(*)', true],
-  ['SELECT changes /* rows */ (-- none\n)', true],
-  ["SELECT 'changes()' -- changes()", false],
-  ['INSERT INTO changes (/* key */ id) VALUES (1)', false],
-  ['SELECT total_changes()', false],
-])('whether %j calls changes(): %s', (sql, calls) => {
-  expect(callsChanges(sql)).toBe(calls)
-  const used = featureUseOf({}).usedBy(encode(['batch', [sql, ['changes()'], null]]), 'command')
-  expect(used).toEqual(calls ? [revision4] : [])
-})
-
-test('the source code of a procedure shows its use', () => {
-  const { usedBy } = featureUseOf({
-    sql: { 1: (tx) => tx.get('SELECT changes()') },
-    method: { 1: (_, draft: { changes(): number }) => draft.changes() },
-  })
-  expect(usedBy(encode(['call', 'sql', null, []]), 'command')).toEqual(['sql@1', revision4])
-  expect(usedBy(encode(['call', 'method', null, []]), 'command')).toEqual(['method@1'])
-})
-
-test.each([
-  ["tx.run('SELECT 1', [new Changes(), changes(), 'a'])", false],
-  ['// Avoid `changes()`.\n/* Also "changes()". */', false],
-  ["// Don't count twice.\ntx.get('SELECT \\'//\\', changes()')", true],
-  ['tx.get(`SELECT\nchanges()`)', true],
-])('whether the procedure %j ends the rollback: %s', (source, ends) => {
-  const run = Object.assign(() => {}, { toString: () => source })
-  const { usedBy } = featureUseOf({ run: { 1: run } })
-  expect(usedBy(encode(['call', 'run', null, []]), 'command').includes(revision4)).toBe(ends)
-})
-
-test('entries and trials keep their results until the feature is active', async () => {
+test('entries keep their results until the feature is active', async () => {
   const copy = withoutFeature()
+  const recordAtStart = () => copy.write(record)
   await copy.write(...tables)
   await copy.write(insert, record)
   await copy.write(insert, record)
-  const readAtStart = () =>
-    copy.connect().transaction(async (tx) => {
-      const { rows } = await tx.table('SELECT changes()')
-      await tx.run('INSERT INTO counts VALUES (?)', rows[0])
-    })
-  await readAtStart()
+  await recordAtStart()
   copy.features.push(revision4)
-  await readAtStart()
+  await recordAtStart()
   expect(await copy.rows('SELECT * FROM counts')).toEqual([[0], [3], [1], [0]])
 })
 

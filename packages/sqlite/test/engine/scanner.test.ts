@@ -1,7 +1,6 @@
 /** The scanner finds the tokens with which earlier releases have applied their log entries. */
 import { Random } from 'kontiki/internal/base/random.js'
 import { expect, test } from 'vitest'
-import { callsChanges } from '../../src/engine/counters.ts'
 import { outlineOf } from '../../src/engine/outline.ts'
 import { isRead, type Token, tokensOf } from '../../src/engine/sql-text.ts'
 import { tablesIn } from '../../src/engine/table-names.ts'
@@ -54,10 +53,4 @@ test('the verb of a long statement follows its WITH clause', () => {
   expect(isRead(`${common} INSERT INTO t SELECT * FROM n`)).toBe(false)
   const nested = 'm AS (WITH k AS (SELECT 1) SELECT * FROM k)'
   expect(isRead(`${common}, ${nested} INSERT INTO t SELECT * FROM m`)).toBe(false)
-})
-
-test('only a call of changes() counts as one', () => {
-  const calls = ['changes()', '"Changes" /**/ (*)']
-  const others = ["'changes()'", 'total_changes()', 'changes(-1)']
-  expect([...calls, ...others].filter((one) => callsChanges(`SELECT ${one}`))).toEqual(calls)
 })

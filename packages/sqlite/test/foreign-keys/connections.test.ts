@@ -1,11 +1,8 @@
 /** Whose statements a `PRAGMA foreign_keys` reaches, and when a statement may leave orphans. */
 import { beforeEach, describe, expect, test } from 'vitest'
 import { collectWarnings } from '../../../../test/harness/warnings.ts'
-import { featureUseOf } from '../../src/engine/feature-use.ts'
-import { revision5 } from '../../src/engine/features.ts'
 import { foreignKeysOff as off, foreignKeysOn as on } from '../../src/engine/pragma.ts'
 import { libsqlHandler } from '../../src/libsql.ts'
-import type { Copy } from '../copy.ts'
 import { close, execute, post, RawStream } from '../hrana/hrana.ts'
 import { requireDriver } from '../transactions/simulated.ts'
 import { addEve, open, remedy, removeBob, replaceBob, users } from './family.ts'
@@ -13,11 +10,6 @@ import { addEve, open, remedy, removeBob, replaceBob, users } from './family.ts'
 beforeEach(requireDriver)
 
 const checked = 'checked at each commit'
-
-function usesRevision5({ log }: Copy): boolean {
-  const { usedBy } = featureUseOf({})
-  return log.some(({ command }) => usedBy(command, 'command').includes(revision5))
-}
 
 describe.each(['reserved', 'runner'] as const)('an ORM with %s connections', (kind) => {
   test('takes a lone OFF for its own, and an ON after any statement', async () => {
@@ -43,7 +35,7 @@ describe.each(['reserved', 'runner'] as const)('an ORM with %s connections', (ki
     await expect(send(removeBob)).rejects.toThrow('foreign_keys = ON for a cascade')
     await expect(send('DROP TABLE users')).rejects.toThrow(checked)
     await send(replaceBob)
-    expect([await owners(), usesRevision5(copy)]).toEqual([['Eve'], false])
+    expect(await owners()).toEqual(['Eve'])
   })
 
   test('takes an ON that follows the release', async () => {
@@ -84,11 +76,11 @@ test.each([
 })
 
 test('an OFF permits no orphans on a connection that was reserved before it', async () => {
-  const { copy, orm, send, owners } = open('reserved')
+  const { orm, send, owners } = open('reserved')
   const connection = orm.acquire()
   await send(off)
   await expect(connection.table(removeBob)).rejects.toThrow(checked)
-  expect([await owners(), usesRevision5(copy)]).toEqual([['Bob'], false])
+  expect(await owners()).toEqual(['Bob'])
   collectWarnings()
   const later = orm.acquire()
   await send(off)
@@ -231,17 +223,17 @@ describe('through libSQL', () => {
     expect(codes).toEqual(['ok', 'ok', 'ok', 'ok'])
   })
 
-  test('a script that renames its copy at once keeps the rollback', async () => {
-    const { copy, connect, owners } = openStreams()
+  test('a script that renames its copy at once keeps the children', async () => {
+    const { connect, owners } = openStreams()
     const sql = `${off}; ${users.replace('users', 'next')}; INSERT INTO next SELECT * FROM users;
       DROP TABLE users; ALTER TABLE next RENAME TO users; ${on}`
     expect(await connect().send({ type: 'sequence', sql })).toEqual([{ type: 'sequence' }])
-    expect([await owners(), usesRevision5(copy)]).toEqual([['Bob'], false])
+    expect(await owners()).toEqual(['Bob'])
   })
 })
 
 describe('under its own OFF', () => {
-  test('only a statement that leaves orphans needs the feature', async () => {
+  test('only a single statement may leave orphans', async () => {
     collectWarnings()
     const { copy, orm, batch, owners } = open('reserved')
     await orm.table(off)
@@ -251,20 +243,8 @@ describe('under its own OFF', () => {
     await using tx = await orm.begin()
     await tx.exec(removeBob)
     await expect(tx.commit()).rejects.toThrow('breaks a foreign key')
-    expect(usesRevision5(copy)).toBe(false)
     expect((await orm.table(`${removeBob} RETURNING name`)).rows).toEqual([['Bob']])
-    expect([await owners(), usesRevision5(copy)]).toEqual([[null], true])
+    expect(await owners()).toEqual([null])
     await expect(copy.db.run('INSERT INTO notes VALUES (9)')).rejects.toThrow('FOREIGN KEY')
-  })
-
-  test('the statement fails with its earlier code while a member lacks the feature', async () => {
-    const { copy, send, owners } = open('reserved')
-    copy.features = copy.features.filter((name) => name !== revision5)
-    await expect(send(off, removeBob)).rejects.toMatchObject({
-      code: 'SQLITE_CONSTRAINT_FOREIGNKEY',
-      outcome: 'notApplied',
-      message: expect.stringContaining('run Kontiki 0.10 or later'),
-    })
-    expect(await owners()).toEqual(['Bob'])
   })
 })

@@ -242,9 +242,7 @@ describe('the trial of a procedure', () => {
   test('tries a statement without a bound in a helper first', async () => {
     const { call, places } = await openWithProcedure()
     const steps = [insert, 'SELECT * FROM t', taking(1), taking(1)]
-    expect(await Promise.all([call(steps), call(steps)])).toEqual(
-      Array(2).fill(['passed', true, false]),
-    )
+    expect(await Promise.all([call(steps), call(steps)])).toEqual(Array(2).fill(['passed', true]))
     expect(places()).toBe('server,helper,server')
     await call(steps, 3000, 'copy')
     expect(places()).toBe('server,copy,server')
@@ -269,15 +267,15 @@ describe('the trial of a procedure', () => {
 
   test('fails only because of its time', async () => {
     const { call } = await openWithProcedure()
-    expect(await call([49, insert])).toEqual(['passed', true, false])
-    expect(await call([50, insert])).toEqual(['passed', false, false])
-    expect(await call([3000, insert])).toEqual(['passed', false, false])
+    expect(await call([49, insert])).toEqual(['passed', true])
+    expect(await call([50, insert])).toEqual(['passed', false])
+    expect(await call([3000, insert])).toEqual(['passed', false])
     await expect(call([3001, insert])).rejects.toThrow(/3000 ms.*raise timeoutMs/)
     await expect(call([9001, insert], 20_000)).rejects.toThrow(/9000 ms.*raise trialTimeoutMs/)
     await expect(call([500, taking(2600)])).rejects.toMatchObject({ code: 'TOO_MUCH_WORK' })
     const duplicate = "INSERT INTO t VALUES (1), ('a' LIKE 'a')"
     expect(await call([duplicate, taking(9000)])).toEqual(['passed'])
-    expect(await call(['DELETE FROM missing', taking(9000)])).toEqual(['passed', true, false])
+    expect(await call(['DELETE FROM missing', taking(9000)])).toEqual(['passed', true])
     expect(await call([], 3000, 'helper', 'missing')).toEqual(['passed'])
   })
 })
