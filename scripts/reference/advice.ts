@@ -286,8 +286,6 @@ export const serverWarnings: Advice = {
   DIRECTORY_COPIED: `Two instances run on copies of one data directory, or the directory is an
     outdated copy. Start this instance with an empty directory, and keep data directories out of
     images.`,
-  DATA_READABLE:
-    'Other users of the host can read the data directory. Restrict it with `chmod 700`.',
   OPEN_FILES: 'The [open file limit](limits.md#open-files) allows fewer clients than configured.',
   EVENT_LOOP: `The process was blocked for longer than an election timeout. See
     [the event loop](../guide/processes.md#the-event-loop).`,
@@ -303,10 +301,6 @@ export const serverWarnings: Advice = {
     quota, or add memory.`,
   CERTIFICATE: `A TLS handshake has failed, a [certificate](../operations/tls.md) expires soon, or
     new certificate files cannot be used.`,
-  OPEN_PORT: `Other hosts can reach the port, and neither \`secret\` nor \`tls\` is set.
-    [Close the cluster](../operations/tls.md#close-an-open-cluster), or set \`insecure\`.`,
-  WEAK_SECRET: `A secret looks like a comment, a path, a placeholder or other guessable text.
-    [Replace it in steps](../operations/tls.md#replace-a-weak-secret).`,
   COMMAND_FAILED: 'A command of your state machine threw an exception. The text says where.',
   SNAPSHOT_FAILED: `A snapshot cannot be stored, so the log keeps growing, or a backup or another
     member gets no copy. The text names the value, the exception, or the disk space that is
