@@ -102,7 +102,7 @@ test('each migrator waits for a migration that outlasts the timeout of its datab
 test.each(Object.entries(migrators))('no statement of %s has the usual timeout', async (_, run) => {
   const { db } = new Copy({ migrations: [shop] })
   await db.ready()
-  const spies = (['table', 'run', 'get'] as const).map((name) => vi.spyOn(db, name))
+  const spies = (['table', 'run', 'get', 'all'] as const).map((name) => vi.spyOn(db, name))
   await run(db, raise)
   const calls = spies.flatMap((spy): Untyped[] => spy.mock.calls)
   expect(calls.length).toBeGreaterThan(1)

@@ -1,4 +1,5 @@
 /** The rules of transactions. Each holds for `db.transaction` and for every adapter. */
+import { AsyncResource } from 'node:async_hooks'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished, test } from 'vitest'
@@ -330,9 +331,10 @@ test.each(names.slice(1))('a pragma on the whole of %s applies to later calls', 
 
 test.each<Name>(['Kysely', 'Knex'])('a pragma waits for the release in %s', async (name) => {
   const { orm, all } = open(name, { holdMs: 1 })
+  const inAnotherRequest = AsyncResource.bind(all)
   const check = async (allOfOwn: Subject['all']): Promise<void> => {
     expect(await allOfOwn('PRAGMA foreign_keys')).toEqual([{ foreign_keys: 0 }])
-    await all('DELETE FROM User')
+    await inAnotherRequest('DELETE FROM User')
   }
   if (name === 'Knex') {
     await orm.transaction((tx: Untyped) => check((sql) => tx.raw(sql)), {
