@@ -39,8 +39,8 @@ const kontikiError: Advice = {
     failed. If the worker was only busy, use a longer \`ttl\`, or do not block the event loop.`,
   DIRECTORY_COPIED: 'See [the warning](#warnings-of-a-server).',
   CORRUPT: 'See [damaged files](../operations/data-directories.md#damage-repairs-itself).',
-  NO_DRIVER: `The SQLite driver is missing or too old. Use Node 24.12 or later, or run \`npm
-    install better-sqlite3@12\`.`,
+  NO_DRIVER: `The SQLite driver is missing, too old, or too new for Node. Use Node 24.12 or later,
+    or run \`npm install better-sqlite3@12\`.`,
   BAD_ANSWER: 'Give the client the same state machine and codecs as the servers.',
   SERVER_FAILED: 'The event `error` has the cause. Correct that cause, and restart the process.',
 }
@@ -196,8 +196,6 @@ export const processWarnings: Advice = {
     raise the quota.`,
   KONTIKI_JOB_OVERRUN: `A job's handler has run for more than five minutes. Cancel the job if it
     hangs. Set the worker's \`timeLimit\`, which also turns this warning off.`,
-  KONTIKI_SKIPPED_MIGRATION: `Drizzle's \`migrate\` has skipped a migration that is older than the
-    last one that has run, as after a merge. Generate that migration again.`,
   KONTIKI_ORPHANED_ROWS: `After \`PRAGMA foreign_keys = OFF\`, a statement has left rows without
     their parent. If that was not intended, send \`ON\`, and run \`PRAGMA foreign_key_check\`.`,
   KONTIKI_OVERLOADED: `${overload} A database also emits this warning if
@@ -236,9 +234,6 @@ export const processWarnings: Advice = {
   KONTIKI_LONG_WRITE: 'A write to the database has run for 30 seconds, and delays later writes.',
   KONTIKI_FULL_TEXT_ROWID: `Until all members run release 0.11 or later, last_insert_rowid() is 0 in
     a transaction after a write to an FTS3 or FTS4 index. Finish the upgrade, or use RETURNING.`,
-  KONTIKI_HIDDEN_SQL: `A comment in a migration hides the SQL after it, because its line ends with
-    CR alone. Use LF. If a database has already run that migration, keep its text, and add a
-    migration with the hidden SQL.`,
   KONTIKI_ASSERTION_FAILED: `Kontiki has found a bug in its own code. The call or the server that
     met it has failed. Report the warning with its stack, and restart the process.`,
   KONTIKI_UNKNOWN_SQLITE: `Kontiki does not understand the bytecode of this version of SQLite, so
