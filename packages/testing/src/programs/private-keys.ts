@@ -114,7 +114,7 @@ const checkBusyLock: CallSequence = async (store, name, expect) => {
 const checkRequestedRun: CallSequence = async (store, name, expect) => {
   const { request } = taskKeys(name)
   const stop = new AbortController()
-  const { revision } = await store.put(request, '')
+  const { revision } = await store.put(request, '', { internal: true })
   const task = ({ fencingToken }: { fencingToken: number }): void => {
     expect('whether a run follows its request', fencingToken > revision, true)
     stop.abort()
