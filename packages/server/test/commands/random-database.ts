@@ -127,7 +127,8 @@ export class RandomDatabase {
     this.statements.push(
       `CREATE VIRTUAL TABLE ${index} USING ${this.#random.pick(fullTextModules)}`,
       `CREATE TRIGGER ${this.#name()} AFTER INSERT ON ${table} BEGIN
-        INSERT INTO ${index} (rowid, body) VALUES (new.${key}, 'found ' || quote(new.${column})); END`,
+        INSERT INTO ${index} (rowid, body)
+        VALUES (new.${key}, 'found ' || quote(new.${column})); END`,
     )
     this.probes.push(`SELECT rowid, body FROM ${index} WHERE body MATCH 'found'`)
   }

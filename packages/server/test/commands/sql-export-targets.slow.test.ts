@@ -2,7 +2,7 @@
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { defineDatabase } from '@kontiki/sqlite'
-import { openDriver } from '@kontiki/sqlite/internal'
+import { cleanCopy, dumpOf, openDriver } from '@kontiki/sqlite/internal'
 import { openStore } from 'kontiki'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
@@ -117,4 +117,7 @@ test('a file that could not be exported again is not imported', async () => {
     code: 'REFUSED',
     message: expect.stringMatching(/the table t .*no such collation sequence: GERMAN/),
   })
+  // A database that has such a table from an earlier import can still be dumped.
+  await cleanCopy(pathOf('plain.db'), null, new AbortController().signal)
+  expect([...dumpOf(pathOf('plain.db'))].join('')).toContain('COLLATE GERMAN')
 })

@@ -9,7 +9,7 @@ import { type Deadline, warnOnce } from 'kontiki/internal/library'
 import { allRows, type Run } from '../engine/all-rows.ts'
 import { openDriver } from '../engine/driver.ts'
 import { refusal, SqlError } from '../engine/errors.ts'
-import { requotedDefinitions } from '../engine/foreign-definitions.ts'
+import { requireExportable } from '../engine/foreign-definitions.ts'
 import { statementsOf } from '../engine/sql-text.ts'
 import { decodeResponse, encode, type PackedTable } from '../engine/values.ts'
 import { type Schema, schemaAfter } from './definitions.ts'
@@ -88,7 +88,7 @@ export function schemaOfFile(path: string): Schema {
     if (!statSync(path).isFile()) return new Map()
     const file = openDriver(realpathSync(path))
     try {
-      requotedDefinitions(file)
+      requireExportable(file)
       return schemaOf(file.prepare(schemaQuery).all())
     } finally {
       file.close()

@@ -9,40 +9,58 @@ import { tokensOf } from './sql-text.ts'
 /** Matches SQLite's error for a string in double quotes, which its older builds accept. */
 export const doubleQuotedPattern: RegExp = /no such column: "(.*)" - should this be a string/s
 
-/**
- * Returns the definitions that have strings in double quotes, by name, with single quotes instead.
- * Throws if a definition cannot be created for another reason, such as an unknown collation.
- */
+/** Returns the definitions that have strings in double quotes, by name, with single quotes. */
 export function requotedDefinitions(file: Driver): Map<string, string> {
+  const changed = createAll(file).filter(({ sql, created }) => created !== sql)
+  return new Map(changed.map(({ name, created }) => [name, created]))
+}
+
+/** Throws if a definition fails even with single quotes, as for an unknown collation. */
+export function requireExportable(file: Driver): void {
+  const failed = createAll(file).find(({ problem }) => problem !== null)
+  if (failed === undefined) return
+  const remedy = 'rebuild it in the original file'
+  const reason = `SQLite cannot create it again (${failed.problem}); ${remedy}`
+  throw refusal(`the ${failed.type} ${failed.name}`, reason)
+}
+
+interface Definition {
+  readonly type: string
+  readonly name: string
+  readonly sql: string
+}
+
+interface Attempt {
+  /** The text that was tried last. */
+  readonly created: string
+  /** SQLite's error for that text; null if it has worked. */
+  readonly problem: string | null
+}
+
+/** Creates the file's tables and indexes in an empty database. */
+function createAll(file: Driver): (Definition & Attempt)[] {
   const query = `SELECT type, name, sql FROM sqlite_schema
     WHERE rootpage > 0 AND sql NOT NULL AND name NOT GLOB 'sqlite_*' ORDER BY type = 'index'`
-  const changed = new Map<string, string>()
+  const rows = file.prepare(query).all() as [string, string, string][]
   const scratch = openDriver(':memory:')
   try {
-    for (const [type, name, sql] of file.prepare(query).all() as [string, string, string][]) {
-      const created = create(scratch, sql, `the ${type} ${name}`)
-      if (created !== sql) changed.set(name, created)
-    }
+    return rows.map(([type, name, sql]) => ({ type, name, sql, ...create(scratch, sql) }))
   } finally {
     scratch.close()
   }
-  return changed
 }
 
-/** Runs a definition, and returns the text that has worked. SQLite reports one string at a time. */
-function create(scratch: Driver, definition: string, subject: string): string {
+/** SQLite reports one string in double quotes at a time. */
+function create(scratch: Driver, definition: string): Attempt {
   for (let sql = definition; ; ) {
     try {
       scratch.exec(sql)
-      return sql
+      return { created: sql, problem: null }
     } catch (error) {
       const { message } = error as Error
       const string = doubleQuotedPattern.exec(message)?.[1]
       const requoted = string === undefined ? sql : withSingleQuotes(sql, string)
-      if (requoted === sql) {
-        const remedy = 'rebuild it in the original file'
-        throw refusal(subject, `SQLite cannot create it again (${message}); ${remedy}`)
-      }
+      if (requoted === sql) return { created: sql, problem: message }
       sql = requoted
     }
   }
