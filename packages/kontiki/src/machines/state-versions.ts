@@ -38,8 +38,8 @@ export const format2Feature = 'defineMachine format 2'
 const dateShiftMs = 400 * 86_400_000 + 3_661_001
 
 const unrecordedText =
-  'the log cannot contain the result of state(), which is too large, is not a new object, or has ' +
-  'values that a snapshot cannot contain'
+  'the log cannot contain the result of state(), which is too large, or has values that a ' +
+  'snapshot cannot contain'
 
 /** The initial state of the active version, as snapshots store it. */
 export interface Baseline {
@@ -164,11 +164,13 @@ export class StateVersions {
 
   /** The log must contain the initial state of a new version, unless it has never had one. */
   #problemOfUnrecorded(state: unknown): string | null {
+    // A `restore` that refills the program's one object keeps that object's fields.
+    if (this.#isStateShared(state)) return null
     const { active, known } = this.#features
     if (active === null || this.baseline?.isExact === true) {
       return `${unrecordedText}; return a small new state, and fill it with a command`
     }
-    if (this.migrates(known) || this.#isStateShared(state)) return null
+    if (this.migrates(known)) return null
     const field = findMissingField(undefined, this.#definition.state(), state)
     if (field === null) return null
     return `${unrecordedText}; add its field ${quoted(field)} in migrate[${known.version}]`

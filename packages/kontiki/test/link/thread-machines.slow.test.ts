@@ -198,14 +198,14 @@ test('a takeover loads the module that a deploy has replaced', async () => {
   ).toHaveLength(3e6)
 })
 
-test('a changed rule is a warning of a lone member, also without a listener', async () => {
+test('an accepted change is a warning of a lone member, also without a listener', async () => {
   const { open } = await cluster()
   const old = await open()
   await old.machines.counter.commands.add()
   await old.close()
   const warned = vi.spyOn(process, 'emitWarning').mockImplementation(() => {})
   onTestFinished(() => warned.mockRestore())
-  await open(inThread(shop, 2))
+  await open({ ...inThread(shop, 2), snapshots: { acceptChangedReplay: true } })
   await waitFor('the warning', () =>
     JSON.stringify(warned.mock.calls).includes('KONTIKI_REPLAY_CHANGED'),
   )
