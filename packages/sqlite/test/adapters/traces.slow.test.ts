@@ -77,6 +77,8 @@ async function openDb(telemetry?: Telemetry): Promise<Database> {
 test.each(subjects)('concurrent requests have their own spans with %s', async (_, open) => {
   const traces = new Traces()
   const { orm, insert, transaction } = open(await openDb(traces.telemetry))
+  // The first call of Prisma also reads the format of the stored dates.
+  await insert(orm, 'first')
   const requests = [1, 2, 3, 4].map((n) =>
     traces.request(async () => {
       const addUser = async (tx: Untyped) => void (await insert(tx, `secret inside ${n}`))
