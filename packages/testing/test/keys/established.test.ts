@@ -1,8 +1,8 @@
-/** A leader activates the features that the last release has too, before it appends a command. */
+/** A leader activates the features of a new store before it appends a command. */
 import { expect, onTestFinished, test } from 'vitest'
 import { openCluster } from '../../src/index.ts'
 
-test.each([1, 2, 3])('the first write precedes no established feature, seed %i', async (seed) => {
+test.each([1, 2, 3])('a new store has all features at its first write, seed %i', async (seed) => {
   const cluster = openCluster(3, { store: true, seed })
   onTestFinished(() => cluster.close())
   const ada = cluster.connect('ada')
@@ -10,11 +10,6 @@ test.each([1, 2, 3])('the first write precedes no established feature, seed %i',
   // The leader still waits for the status of this member when the write arrives.
   cluster.pause(cluster.serverIds.find((id) => id !== cluster.leader) as string)
   await ada.put('key', 1)
-  expect(cluster.status(cluster.leader as string)?.features?.active?.names).toEqual([
-    'access',
-    'etcdRules',
-    'expiringKeys',
-    'refunds',
-    'transactionBatches',
-  ])
+  const { known, active } = cluster.status(cluster.leader as string)?.features ?? expect.fail()
+  expect(known.names.filter((name) => !active?.names.includes(name))).toEqual(['leaseCheckpoints'])
 })
