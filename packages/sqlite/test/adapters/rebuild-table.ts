@@ -96,7 +96,11 @@ export function testRebuilds({ open, openUsual, ways }: RebuildSubject): void {
       () => null,
       (thrown) => thrown,
     )
-    if (error !== null && way.may !== 'refuse') throw error
+    // Kontiki refuses a replacement by which the library's own driver loses the child rows.
+    const preventsLoss =
+      usual.length < before.length &&
+      `${error?.message} ${error?.cause}`.includes('the replacement of the table')
+    if (error !== null && way.may !== 'refuse' && !preventsLoss) throw error
     if (error !== null) expect(`${error.message} ${error.cause}`).toMatch(/foreign key/i)
     const keepsAll = error !== null || way.may === 'keepAll'
     expect(await db.all(rowsQuery)).toEqual(keepsAll ? before : usual)

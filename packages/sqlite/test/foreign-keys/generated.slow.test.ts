@@ -142,7 +142,7 @@ async function compare(seed: number, open: Open, db: Database, usual: Usual): Pr
       const usualError = await errorOf(sendUsual(call))
       const error = await errorOf(send(call))
       const isRefused = error !== null && usualError === null
-      if (isRefused) expect(`${error.message} ${error.cause}`).toMatch(/foreign key/i)
+      if (isRefused) expect(`${error.message} ${error.cause}`).toMatch(/foreign key|its copy/i)
       // Through libSQL, the DROP of a rebuild has already renamed the copy.
       if (open === ofLibsql && error === null && call === rebuild[3] && calls.length > 1) continue
       const expected = isRefused ? before : await rowsOf((sql) => usual.file.prepare(sql).all())
