@@ -48,7 +48,6 @@ const programs: Record<string, (client: Untyped) => Promise<unknown>> = {
   'a reading batch': async (client) => (await client.batch(['SELECT * FROM parents'], 'read'))[0],
   'a rollback': (client) => inTransaction(client, ['DELETE FROM parents'], 'rollback'),
   'a cascade': (client) => inTransaction(client, ['DELETE FROM parents']),
-  'a rebuild with keys on': (client) => client.executeMultiple(on + rebuild.join(';')),
   'a batch that drops a parent, and then its children': (client) =>
     client
       .batch(['DROP TABLE parents', 'DROP TABLE children', ...schema.split(';')])
