@@ -11,7 +11,7 @@ const othersReadBit = 0o004
  * The entries that hold data, and the lock, which shows at the first start that a file system
  * ignores modes. Other files do not count, because the directory may be a project's own folder.
  */
-const privateNames = /^(segment-\d|snapshot-|machines|lock\.\d)/
+const privateNames = /^((segment-|snapshot-|lock\.)\d|machines$)/
 
 /**
  * Closes a data directory to other users if they can read its data, as after a copy that has not

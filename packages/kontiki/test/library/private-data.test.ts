@@ -26,7 +26,9 @@ test('only its user can read a server’s data, and an open directory is closed'
     // Other files do not count: the directory can be the folder of a project.
     const mode = (): string => (statSync(directory).mode & 0o7777).toString(8)
     chmodSync(directory, 0o2775)
-    writeFileSync(join(directory, 'README'), '', { mode: 0o644 })
+    for (const name of ['README', 'machines.js', 'snapshot-tests.js']) {
+      writeFileSync(join(directory, name), '', { mode: 0o644 })
+    }
     await cluster.open('a')
     await cluster.close('a')
     expect(mode()).toBe('2775')
