@@ -12,7 +12,7 @@ import {
 } from 'node:crypto'
 import { OptionError } from '../base/options.ts'
 import type { TlsFiles } from './tls.ts'
-import { credentialLengthMin, weaknessOf } from './weak-secret.ts'
+import { secretLengthMin, weaknessOf } from './weak-secret.ts'
 import { authorityName, authorityPurposes, certificateOf, purposesOf } from './x509.ts'
 
 /** The date for a certificate that does not expire (RFC 5280, 4.1.2.5). */
@@ -68,8 +68,8 @@ export function secretsIn(given: unknown): string[] {
   )
   const secrets = lines.flatMap(secretsInLine)
   const counting = 'each line or part between commas counts as a secret, even a comment'
-  if (secrets.length === 0 || secrets.some(({ length }) => length < credentialLengthMin)) {
-    const rule = `must have at least ${credentialLengthMin} characters`
+  if (secrets.length === 0 || secrets.some(({ length }) => length < secretLengthMin)) {
+    const rule = `must have at least ${secretLengthMin} characters`
     const hint = secrets.length > 1 ? ` (${counting})` : ''
     throw new OptionError('secret', `${rule}${hint}; create one with: openssl rand -hex 32`)
   }
@@ -89,7 +89,7 @@ const completeSecret = /^([\da-f-]{32,}|[a-z\d+/]{43}=)$/i
  */
 function secretsInLine(line: string): string[] {
   const parts = line.split(/\s*,\s*/)
-  const isLong = (part: string): boolean => part.length >= credentialLengthMin
+  const isLong = (part: string): boolean => part.length >= secretLengthMin
   const isList = parts.every(isLong) || parts.some((part) => completeSecret.test(part))
   return isList ? parts : [line]
 }

@@ -52,26 +52,52 @@ const patternsByKind: Readonly<Record<string, readonly RegExp[]>> = {
   'a line of a configuration file': assignmentPatterns,
 }
 
-/** The minimum length of a secret or token. Guesses of a secret can be tested offline. */
-export const credentialLengthMin = 32
+/** The minimum length of a secret. A peer that has seen a certificate can test guesses offline. */
+export const secretLengthMin = 32
+
+/** The minimum length of a token. Each guess needs a request. */
+const tokenLengthMin = 16
+
+/** What random text shows at least: see {@link looksRandom} and {@link patternOf}. */
+interface Randomness {
+  readonly switchesMin: number
+  readonly unpredictableMin: number
+}
+
+const longRules: Randomness = { switchesMin: 8, unpredictableMin: 10 }
+const shortRules: Randomness = { switchesMin: 4, unpredictableMin: 4 }
 
 /** Returns why a secret or token is weak, such as `looks like a path`; null if it may be random. */
 export function weaknessOf(credential: string): string | null {
-  if (credential.length < credentialLengthMin) {
-    return `has fewer than ${credentialLengthMin} characters`
-  }
-  const kind = kindOf(credential)
+  if (credential.length < tokenLengthMin) return `has fewer than ${tokenLengthMin} characters`
+  // Some readers of environment files keep the quotes.
+  const text = credential.replace(/^(["'])(.*)\1$/, '$2')
+  const kind = credential.length < secretLengthMin ? kindOfShort(text) : kindOfLong(text)
   return kind && `looks like ${kind}`
 }
 
-function kindOf(secret: string): string | null {
-  // Some readers of environment files keep the quotes.
-  const text = secret.replace(/^(["'])(.*)\1$/, '$2')
+function kindOfLong(text: string): string | null {
+  return syntaxOf(text) ?? (isPlaceholder(text) ? 'a placeholder' : patternOf(text, longRules))
+}
+
+/** One of these words marks a short token as a placeholder. */
+const tokenWords = /token|secret|password|example|development|production/i
+
+/** A short random text matches a rule by chance more often, so less randomness excuses it. */
+function kindOfShort(text: string): string | null {
+  if (!looksRandom(text, shortRules)) {
+    const isPhrase = isPlaceholder(text) || tokenWords.test(text)
+    const kind = syntaxOf(text) ?? (isPhrase ? 'a placeholder' : null)
+    if (kind !== null) return kind
+  }
+  return /^(.+)\1{2,}$/.test(text) ? 'a simple pattern' : patternOf(text, shortRules)
+}
+
+function syntaxOf(text: string): string | null {
   for (const [kind, patterns] of Object.entries(patternsByKind)) {
     if (patterns.some((pattern) => pattern.test(text))) return kind
   }
-  if (isPlaceholder(text)) return 'a placeholder'
-  return isRepetitive(text) ? 'a simple pattern' : null
+  return null
 }
 
 export function looksLikePath(text: string): boolean {
@@ -88,22 +114,22 @@ const typicalWords = new RegExp(
   'gi',
 )
 
-/** Random text switches between digits, small letters and capitals at least this often. */
-const randomSwitchesMin = 8
-
 const camelCaseWords = /^[a-z]*([A-Z][a-z]+)+[\d!]*$/
+
+/** Whether a text switches often enough between digits, small letters and capitals. */
+function looksRandom(text: string, { switchesMin }: Randomness): boolean {
+  const switches = text.match(/\d(?=[a-zA-Z])|[a-zA-Z](?=\d)|[a-z](?=[A-Z])/g) ?? []
+  return switches.length >= switchesMin && !camelCaseWords.test(text)
+}
 
 function isPlaceholder(text: string): boolean {
   // A label does not weaken a random secret, as in `kontiki-prod-9f86d081...`.
-  const switches = text.match(/\d(?=[a-zA-Z])|[a-zA-Z](?=\d)|[a-z](?=[A-Z])/g) ?? []
-  if (switches.length >= randomSwitchesMin && !camelCaseWords.test(text)) return false
+  if (looksRandom(text, longRules)) return false
   return certainWords.test(text) || (text.match(typicalWords) ?? []).length >= 2
 }
 
-const unpredictableCharactersMin = 10
-
-/** Whether nearly each character continues a run, as in `aaa` or `123`, or is a repetition. */
-function isRepetitive(text: string): boolean {
+/** Finds text in which nearly each character continues a run, as in `123`, or is a repetition. */
+function patternOf(text: string, { unpredictableMin }: Randomness): string | null {
   const triples = new Set<string>()
   let unpredictable = 0
   for (let at = 0; at < text.length; at++) {
@@ -112,5 +138,5 @@ function isRepetitive(text: string): boolean {
     if (!continuesRun && !triples.has(triple)) unpredictable += 1
     triples.add(triple)
   }
-  return unpredictable < unpredictableCharactersMin
+  return unpredictable < unpredictableMin ? 'a simple pattern' : null
 }

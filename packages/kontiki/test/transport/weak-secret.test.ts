@@ -75,6 +75,39 @@ test('no output of the usual generators is refused, as a secret or as a token', 
   expect(refused).toEqual([])
 })
 
+test('no random token of 16 to 31 characters is refused', () => {
+  const refused: string[] = []
+  for (const [name, generate] of Object.entries(generators)) {
+    if (['hex with a label', 'JWT', 'passphrase'].includes(name)) continue
+    for (let seed = 0; seed < seedCount; seed++) {
+      const text = generate(seed).slice(0, 16 + (seed % 16))
+      if (weaknessOf(text) !== null) refused.push(`${name}, seed ${seed}: ${text}`)
+    }
+  }
+  expect(refused).toEqual([])
+  // The last one has the syntax of a path by chance.
+  for (const text of [bytesOf(0, 16).toString('base64'), 'k3x/9qz2m7vb4hd8']) {
+    expect(weaknessOf(text)).toBeNull()
+  }
+})
+
+test.each([
+  ['changeme', 'fewer than 16'],
+  ['changeme-changeme', 'a placeholder'],
+  ['changeme12345678', 'a placeholder'],
+  ['my-secret-token-123', 'a placeholder'],
+  ['insert_token_here', 'a placeholder'],
+  ['MySuperSecretAuthToken1', 'a placeholder'],
+  ['/run/secrets/sql_token', 'a path'],
+  [`\${KONTIKI_AUTH_TOKEN}`, 'not expanded'],
+  ['<your-auth-token>', 'not expanded'],
+  ['0123456789abcdef', 'a simple pattern'],
+  ['12345678901234567890', 'a simple pattern'],
+  ['hunter2hunter2hunter2', 'a simple pattern'],
+])('the short token %s is refused', (text, weakness) => {
+  expect(weaknessOf(text)).toContain(weakness)
+})
+
 const hex = bytesOf(0, 32).toString('hex')
 
 const mistakes: Record<string, string[]> = {

@@ -13,6 +13,7 @@ function tokensOf(first: string | undefined, second?: string) {
 
 test.each([
   [token, undefined, [token]],
+  [token.slice(0, 16), undefined, [token.slice(0, 16)]],
   [` ${token}\r\n`, '', [token]],
   [`"${token}"`, '""', [token, `"${token}"`]],
   [other, `${token}\n`, [other, token]],
@@ -21,9 +22,9 @@ test.each([
 })
 
 test.each([
-  ['changeme', 'has fewer than 32 characters'],
-  [token.slice(1), 'has fewer than 32 characters'],
-  ['$SQL_TOKEN', 'has fewer than 32 characters'],
+  ['changeme', 'has fewer than 16 characters'],
+  [token.slice(0, 15), 'has fewer than 16 characters'],
+  ['$SQL_TOKEN', 'has fewer than 16 characters'],
   ['$'.concat('{THE_TOKEN_OF_THE_DATABASE_IN_PRODUCTION}'), 'not expanded'],
   ['ab'.repeat(20), 'a simple pattern'],
 ])('the token %j is weak, and its description does not show it', (weak, finding) => {

@@ -22,7 +22,7 @@ import { Stream } from './stream.ts'
 export interface LibsqlSettings extends Omit<TransactionSettings, 'signal'> {
   /**
    * The token that each request must have, as `Authorization: Bearer TOKEN`: a random string of at
-   * least 32 characters. Required, unless `insecure` is set.
+   * least 16 characters. Required, unless `insecure` is set.
    */
   readonly authToken?: string | undefined
   /**
