@@ -29,8 +29,6 @@ x-server: &server
   # secrets:
   #   - { source: sql-cert, target: /etc/kontiki/sql/tls.crt }
   #   - { source: sql-key, target: /etc/kontiki/sql/tls.key }
-    # That port has no TLS, because only the containers of this project can reach it.
-    # KONTIKI_INSECURE: "true"
 
 services:
   # Each server is a service, because replicas would share a named volume.
