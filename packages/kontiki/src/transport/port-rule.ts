@@ -16,7 +16,8 @@ export interface Port {
   readonly hasCredential: boolean
   /** A description of each accepted credential that is easy to guess. */
   readonly weaknesses: readonly string[]
-  readonly isEncrypted: boolean
+  /** Whether the port has no TLS, although it needs it beyond loopback. */
+  readonly lacksTls: boolean
 }
 
 /** The names that a port's settings have for its user. */
@@ -39,7 +40,7 @@ const manual = 'docs/operations/tls.md'
  */
 export function checkPort(port: Port, names: PortSettingNames, insecure?: boolean): void {
   if (insecure === true) return
-  const { address, hasCredential, weaknesses, isEncrypted } = port
+  const { address, hasCredential, weaknesses, lacksTls } = port
   if (weaknesses.length > 0) {
     throw new OptionError(
       names.credential,
@@ -58,7 +59,7 @@ export function checkPort(port: Port, names: PortSettingNames, insecure?: boolea
         `see ${manual}#ports`,
     )
   }
-  if (!isEncrypted) {
+  if (lacksTls) {
     throw new OptionError(
       names.tls,
       'must be set, because the network could read the token and the data at ' +
@@ -74,7 +75,7 @@ export function clusterPort(address: HostAndPort, tls: Credentials | null): Port
     address,
     hasCredential: tls?.serverOptions.requestCert === true,
     weaknesses: tls?.secretWeaknesses ?? [],
-    isEncrypted: tls !== null,
+    lacksTls: tls === null,
   }
 }
 

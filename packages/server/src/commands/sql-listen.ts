@@ -10,13 +10,13 @@ import { loadCertificate, openLibsqlPort } from '../service/libsql-port.ts'
 import { checkSqlPort, type SqlPortFlags } from '../service/port-checks.ts'
 import { readTokens, tokenIn, tokenVariable } from '../service/sql-tokens.ts'
 
-export interface ListenFlags extends SqlPortFlags {
+export interface ListenFlags extends Omit<SqlPortFlags, 'clusterHasTls'> {
   readonly extendedCodes?: true | undefined
   readonly keyFile?: string | undefined
 }
 
 /** Serves the database until a signal arrives. */
-export async function serveLibsql(db: Database, flags: ListenFlags): Promise<void> {
+export async function serveLibsql(db: Database, flags: ListenFlags & SqlPortFlags): Promise<void> {
   const { listen, extendedCodes } = flags
   const warn = (line: string): void => complain('kontiki sql', line)
   const tokens = readTokens()

@@ -160,7 +160,15 @@ async function serveIfReachable({ db, flags }: Shell, listenFlags: ListenFlags):
     throw new Error(problemOf(error, flags))
   })
   if (flags.user !== undefined) await requireRestriction(flags)
-  await serveLibsql(db, listenFlags)
+  await serveLibsql(db, { ...listenFlags, clusterHasTls: await hasTls(flags) })
+}
+
+/** Whether the cluster has TLS. The connection to the member of `--data-dir` does not show that. */
+async function hasTls(flags: SqlFlags): Promise<boolean> {
+  if (flags.dataDir === undefined) return flags.tls !== undefined
+  const client = clientsFor(flags)(addressList(flags.servers))
+  const reports = await client.status().finally(() => client.close())
+  return reports.some(({ status }) => status?.certificateExpiresAt !== undefined)
 }
 
 /** Throws unless `--user` limits what a port can do. Otherwise its clients have all rights. */

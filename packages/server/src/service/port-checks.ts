@@ -29,7 +29,8 @@ export function checkServerPorts(settings: ServeSettings, native: string): void 
     checkPort(port, clusterFlags, insecure)
   }
   if (sqlListen !== undefined && sqlTokens !== undefined) {
-    const flags = { listen: sqlListen, certFile: settings.sqlCertFile, insecure }
+    const { sqlCertFile: certFile } = settings
+    const flags = { listen: sqlListen, certFile, clusterHasTls: tls !== null, insecure }
     checkSqlPort(flags, sqlTokens, '--sql-cert-file')
   }
 }
@@ -37,14 +38,18 @@ export function checkServerPorts(settings: ServeSettings, native: string): void 
 export interface SqlPortFlags {
   readonly listen: HostAndPort
   readonly certFile?: string | undefined
+  readonly clusterHasTls: boolean
   readonly insecure?: boolean | undefined
 }
 
-/** Throws unless a port for libSQL's clients may open. Such a port always has a token. */
+/**
+ * Throws unless a port for libSQL's clients may open. Such a port always has a token, and needs TLS
+ * only if the cluster has it.
+ */
 export function checkSqlPort(flags: SqlPortFlags, { weaknesses }: Tokens, certFlag: string): void {
-  const isEncrypted = flags.certFile !== undefined
+  const lacksTls = flags.clusterHasTls && flags.certFile === undefined
   checkPort(
-    { address: flags.listen, hasCredential: true, weaknesses, isEncrypted },
+    { address: flags.listen, hasCredential: true, weaknesses, lacksTls },
     { credential: tokenVariable, tls: certFlag, insecure: '--insecure' },
     flags.insecure,
   )

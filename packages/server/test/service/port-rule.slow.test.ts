@@ -1,13 +1,14 @@
 /** One rule for every port: each port on loopback or not, with each credential, and `insecure`. */
 import { randomBytes } from 'node:crypto'
-import { existsSync } from 'node:fs'
+import { existsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { openDatabase } from '@kontiki/sqlite'
 import { libsqlHandler } from '@kontiki/sqlite/libsql'
 import { defineMachine, openServer, openStore } from 'kontiki'
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
 import { Workplace } from '../../../../test/harness/running.ts'
+import { sampleOf } from '../../../../test/harness/sample.ts'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
 import { writeCertificates } from '../../src/certificates/authority.ts'
 
@@ -27,15 +28,18 @@ interface Start {
 const workplace = new Workplace()
 const path = (name: string): string => join(workplace.folder, name)
 let db: Awaited<ReturnType<typeof openDatabase>>
+let dbWithSecret: typeof db
 
 beforeAll(async () => {
   await provideDriver()
   writeCertificates(path('certs'), [{ name: 'a', host: '127.0.0.1' }], 1)
+  writeFileSync(path('secret'), credentials.good)
   db = await openDatabase({ id: 'a', servers: 'a=127.0.0.1:0', storage: 'memory' })
+  dbWithSecret = await openDatabase({ ...listed, dataDir: path('db'), secret: credentials.good })
 }, 900_000)
 
 afterAll(async () => {
-  await db.close()
+  await Promise.all([db.close(), dbWithSecret.close()])
   workplace.remove()
 })
 
@@ -67,14 +71,17 @@ async function serve(start: Start, variable: string, flags: string[], opened = /
 }
 
 function listen({ host, credential, insecure }: Start, flags: string[]): Promise<void> {
-  const args = ['sql', `--servers=${db.server.address}`, `--listen=${host}:0`, ...flags]
-  return run([...args, ...(insecure ? ['--insecure'] : [])], { [token]: credential }, /url: /)
+  const args = ['sql', `--listen=${host}:0`, ...flags, ...(insecure ? ['--insecure'] : [])]
+  return run(args, { [token]: credential }, /url: /)
 }
 
 const [secret, token] = ['KONTIKI_SECRET', 'KONTIKI_AUTH_TOKEN']
 const files = (prefix: string): string[] => {
   return [`${prefix}cert-file=certs/a/tls.crt`, `${prefix}key-file=certs/a/tls.key`]
 }
+
+const withSecret = '--secret-file=secret'
+const clusterWithSecret = (): string[] => [`--servers=${dbWithSecret.server.address}`, withSecret]
 
 /** Each function resolves if its port has opened, and closes it again. */
 const ports = {
@@ -101,11 +108,16 @@ const ports = {
   },
   'serve --page': (start) => serve(start, secret, [`--page=${start.host}:0`], /showing the/),
   'serve --sql-listen': (start) => serve(start, token, [`--sql-listen=${start.host}:0`]),
-  'serve --sql-listen with TLS': (start) => {
-    return serve(start, token, [`--sql-listen=${start.host}:0`, ...files('--sql-')])
+  'serve --sql-listen with a secret': (start) => {
+    return serve(start, token, [`--sql-listen=${start.host}:0`, withSecret])
   },
-  'sql --listen': (start) => listen(start, []),
-  'sql --listen with TLS': (start) => listen(start, files('--')),
+  'serve --sql-listen with TLS': (start) => {
+    return serve(start, token, [`--sql-listen=${start.host}:0`, withSecret, ...files('--sql-')])
+  },
+  'sql --listen': (start) => listen(start, [`--servers=${db.server.address}`]),
+  'sql --listen with a secret': (start) => listen(start, clusterWithSecret()),
+  'sql --listen --data-dir with a secret': (start) => listen(start, ['--data-dir=db']),
+  'sql --listen with TLS': (start) => listen(start, [...clusterWithSecret(), ...files('--')]),
 } satisfies Record<string, (start: Start) => Promise<void>>
 
 const opens = null
@@ -125,6 +137,9 @@ const ofHandler: Outcomes = ['authToken must be set', 'authToken is easy to gues
 const weakToken = `${token} is easy to guess`
 /** A server cannot generate its token, so `insecure` does not help. `kontiki sql` generates one. */
 const noToken = '--sql-listen needs a token'
+const ofSqlServer: Outcomes = [noToken, weakToken, opens]
+const ofShell: Outcomes = [opens, weakToken, opens]
+const ofPlainShell: Outcomes = ['--cert-file must be set', weakToken, '--cert-file must be set']
 
 /** The outcomes on loopback, and beyond it. */
 const table: Record<keyof typeof ports, [Outcomes, Outcomes]> = {
@@ -136,42 +151,50 @@ const table: Record<keyof typeof ports, [Outcomes, Outcomes]> = {
   'serve --listen': ofServer,
   'serve --etcd-listen': ofServer,
   'serve --page': ofServer,
-  'serve --sql-listen': [
-    [noToken, weakToken, opens],
+  'serve --sql-listen': [ofSqlServer, ofSqlServer],
+  'serve --sql-listen with a secret': [
+    ofSqlServer,
     [noToken, weakToken, '--sql-cert-file must be set'],
   ],
-  'serve --sql-listen with TLS': [
-    [noToken, weakToken, opens],
-    [noToken, weakToken, opens],
-  ],
-  'sql --listen': [
-    [opens, weakToken, opens],
-    ['--cert-file must be set', weakToken, '--cert-file must be set'],
-  ],
-  'sql --listen with TLS': [
-    [opens, weakToken, opens],
-    [opens, weakToken, opens],
-  ],
+  'serve --sql-listen with TLS': [ofSqlServer, ofSqlServer],
+  'sql --listen': [ofShell, ofShell],
+  'sql --listen with a secret': [ofShell, ofPlainShell],
+  'sql --listen --data-dir with a secret': [ofShell, ofPlainShell],
+  'sql --listen with TLS': [ofShell, ofShell],
 }
 
-let startCount = 0
-
-describe.each(Object.keys(ports) as (keyof typeof ports)[])('%s', (name) => {
-  const rows = ['127.0.0.1', '0.0.0.0'].flatMap((host, place) => {
+const rows = (Object.keys(ports) as (keyof typeof ports)[]).flatMap((name) => {
+  return ['127.0.0.1', '0.0.0.0'].flatMap((host, place) => {
     return Object.entries(credentials).flatMap(([kind, credential], column) => {
       const refusal = table[name][place]?.[column] ?? opens
+      const row = { name, host, kind, credential }
       return [
-        { host, kind, credential, insecure: false, refusal },
-        { host, kind, credential, insecure: true, refusal: refusal === noToken ? noToken : opens },
+        { ...row, insecure: false, refusal },
+        { ...row, insecure: true, refusal: refusal === noToken ? noToken : opens },
       ]
     })
   })
-  test.each(rows)('at $host with $kind credential, insecure: $insecure', async (row) => {
+})
+
+/** Whether a row runs each time. The others start a process or a database, and are sampled. */
+function alwaysRuns({ name, host, kind, insecure, refusal }: (typeof rows)[number]): boolean {
+  if (!/^(serve|sql) /.test(name)) return name !== 'openDatabase' || refusal !== opens
+  // These rows show that the cluster's TLS decides whether a SQL port needs it.
+  const isSqlWithoutTls = /(sql-listen|^sql --listen)( .*secret)?$/.test(name)
+  return isSqlWithoutTls && host === '0.0.0.0' && kind === 'good' && !insecure
+}
+
+const costly = rows.filter((row) => !alwaysRuns(row))
+let startCount = 0
+
+test.each([...rows.filter(alwaysRuns), ...sampleOf('rows of the ports', costly, 3)])(
+  '$name at $host with $kind credential, insecure: $insecure',
+  async (row) => {
     const dataDir = path(`data-${++startCount}`)
-    const opening = ports[name]({ ...row, dataDir })
+    const opening = ports[row.name]({ ...row, dataDir })
     if (row.refusal === opens) return await opening
     await expect(opening).rejects.toThrow(row.refusal)
     await expect(opening).rejects.not.toThrow(credentials.weak)
     expect(existsSync(dataDir)).toBe(false)
-  })
-})
+  },
+)

@@ -23,7 +23,7 @@ export function accessCheckFor({ authToken, insecure }: AccessSettings): AccessC
   const weakness = hasCredential ? weaknessOf(authToken) : null
   const weaknesses = weakness === null ? [] : [`it ${weakness}`]
   // Encryption is the task of the web server that mounts the handler.
-  checkPort({ address: null, hasCredential, weaknesses, isEncrypted: true }, settingNames, insecure)
+  checkPort({ address: null, hasCredential, weaknesses, lacksTls: false }, settingNames, insecure)
   return hasCredential ? requireToken(tokenMatcher([authToken])) : refuseBrowsers
 }
 
