@@ -55,8 +55,9 @@ test.each([
   ['UPDATE users SET rowid = 7', ['update']],
   ['DELETE FROM main."Users"', ['replace']],
 ])('the threats of %s are %j', (sql, kinds) => {
-  const columns = [{ from: 'owner', to: 'id' }]
-  const key = { child: 'notes', parent: 'users', onDelete: 'CASCADE', onUpdate: 'CASCADE', columns }
+  const columns = [{ from: 'owner', to: 'id', isGenerated: false }]
+  const actions = { onDelete: 'CASCADE', onUpdate: 'CASCADE', mayBeDeferred: false }
+  const key = { child: 'notes', parent: 'users', ...actions, columns }
   const trigger = 'CREATE TRIGGER t AFTER DELETE ON users BEGIN DELETE FROM search; END'
   const definitions = [{ table: 'users', sql: trigger }]
   expect(findThreats({ keys: [key], definitions }, [sql]).map(({ kind }) => kind)).toEqual(kinds)
