@@ -185,16 +185,14 @@ function alwaysRuns({ name, host, kind, insecure, refusal }: (typeof rows)[numbe
 }
 
 const costly = rows.filter((row) => !alwaysRuns(row))
+const chosen = [...rows.filter(alwaysRuns), ...sampleOf('rows of the ports', costly, 3)]
 let startCount = 0
 
-test.each([...rows.filter(alwaysRuns), ...sampleOf('rows of the ports', costly, 3)])(
-  '$name at $host with $kind credential, insecure: $insecure',
-  async (row) => {
-    const dataDir = path(`data-${++startCount}`)
-    const opening = ports[row.name]({ ...row, dataDir })
-    if (row.refusal === opens) return await opening
-    await expect(opening).rejects.toThrow(row.refusal)
-    await expect(opening).rejects.not.toThrow(credentials.weak)
-    expect(existsSync(dataDir)).toBe(false)
-  },
-)
+test.each(chosen)('$name at $host with $kind credential, insecure: $insecure', async (row) => {
+  const dataDir = path(`data-${++startCount}`)
+  const opening = ports[row.name]({ ...row, dataDir })
+  if (row.refusal === opens) return await opening
+  await expect(opening).rejects.toThrow(row.refusal)
+  await expect(opening).rejects.not.toThrow(credentials.weak)
+  expect(existsSync(dataDir)).toBe(false)
+})
