@@ -20,7 +20,7 @@ interface WritingHost {
   warn(code: string, text: string): void
 }
 
-/** Returns why full disks prevent writes; null if they do not. Reads a status of any release. */
+/** Returns why full disks prevent writes; null if they do not. */
 export function whyWritesLackSpace(status: ServerStatus): string | null {
   const { id, role, disk, voters, peers, writesBlocked = null } = status
   if (role !== 'leader') return writesBlocked

@@ -131,7 +131,10 @@ export class BatchWriter {
     this.add(first)
   }
 
-  /** Whether a put may join. Puts with `ttlMs` are batched apart, as older releases reject them. */
+  /**
+   * Whether a put may join. Puts with `ttlMs` are batched apart, because their batch has a
+   * timestamp, and a leader of release 0.10.0 can refuse it as a whole.
+   */
   hasRoomFor(put: PutRequest): boolean {
     if (this.#hasTimestamp !== (put.ttlMs !== undefined)) return false
     return this.#writer.length + putSizeBound(put) <= batchBytesMax

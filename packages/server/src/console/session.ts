@@ -201,7 +201,7 @@ export class ConsoleSession implements StoreReader {
     this.#requireAccess({ ...put, leaseId: 0n })
     const grant = { kind: 'grantLease', leaseId, ttlSeconds: runRequestTtlSeconds } as const
     await this.#store.propose(grant, { timeoutMs })
-    const problem = 'no instance of this release has had that task'
+    const problem = 'no instance has had that task'
     const requested = this.#changeIf(isPresent(status), put, problem)
     return this.#audited('run', { task: task.slice(0, auditedBytesMax) }, requested)
   }

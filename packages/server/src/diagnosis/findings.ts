@@ -111,10 +111,7 @@ function damagedPageFindings({ id, machine }: ServerStatus): Finding[] {
 
 function membershipFindings({ id, part, cluster, voters }: ServerStatus): Finding[] {
   if (cluster !== null && cluster.waiting !== null) return []
-  if (
-    (cluster?.discovers ?? cluster?.size !== undefined) &&
-    (part === 'joining' || part === 'removed')
-  ) {
+  if (cluster?.discovers && (part === 'joining' || part === 'removed')) {
     return [note(id, 'is not a member: the leader adds it, unless it is closing')]
   }
   switch (part) {

@@ -14,7 +14,6 @@ export interface Passed {
   readonly kind: 'passed'
   /** Whether a procedure was fast enough to skip its next trials. */
   readonly isBrief: boolean
-  /** Whether a statement of the procedure calls `changes()`. */
 }
 
 interface StatementFields {

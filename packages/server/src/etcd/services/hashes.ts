@@ -3,8 +3,7 @@
  * the digests of command results (replica/state-digests.ts) do not cover.
  *
  * One member starts a round by publishing a revision in a replicated list (see alarms.ts). Each
- * member answers with its checksum at that revision, and the initiator raises the alarms. Members
- * of earlier releases do not answer.
+ * member answers with its checksum at that revision, and the initiator raises the alarms.
  */
 import { randomUUID } from 'node:crypto'
 import { setTimeout as delay } from 'node:timers/promises'
