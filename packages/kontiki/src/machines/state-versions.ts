@@ -119,11 +119,11 @@ export class StateVersions {
   /** Returns the state after an entry that has activated new features. */
   activated(state: unknown, previous: Features | null, record: string | undefined): unknown {
     const active = this.#features.active as Features
-    // Before `format2Feature` is active, leave the state unchanged, as earlier releases do.
+    // Stored logs have activations from before `format2Feature`, which left the state unchanged.
     if (!this.#features.has(format2Feature)) return state
     // Keep the state if the entry only changes which features are marked as unused.
     if (includesFeatures(previous && markAllUsed(previous), markAllUsed(active))) return state
-    // Take a snapshot, because a later program cannot replay the entries of an earlier release.
+    // Take a snapshot, because a later program cannot replay entries without a baseline.
     if (previous !== null && this.baseline === null) this.#features.onSnapshotWanted()
     let next = state
     let isExact = record !== unrecordedState
