@@ -1,6 +1,8 @@
 /** When a cluster activates Kontiki's own features: if it is new, and during an upgrade. */
 import * as sqlite from '@kontiki/sqlite'
 import * as kontiki from 'kontiki'
+import { type AccessChange, keysWithPrefix } from 'kontiki/internal/store'
+import { hashPassword, StoreClient, whenActive } from 'kontiki/internal/store-api'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { provideDriver } from '../../scripts/sqlite/driver.ts'
 import { waitFor } from '../harness/waiting.ts'
@@ -162,6 +164,38 @@ test(
     await old.a.machines.db.compare()
   },
 )
+
+test('access control does not keep a new member from taking the leadership', patient, async () => {
+  const { places, b, c } = await oldCluster()
+  const { servers, timeoutMs } = places[0]
+  const client = closedAtEnd(new StoreClient({ servers, timeoutMs }))
+  const keys = keysWithPrefix(new TextEncoder().encode('machines/'))
+  const changes: AccessChange[] = [
+    { action: 'addUser', user: 'root', passwordHash: await hashPassword('secret') },
+    { action: 'grantRole', user: 'root', role: 'root' },
+    { action: 'addUser', user: 'ada', passwordHash: await hashPassword('secret') },
+    { action: 'addRole', role: 'reader' },
+    { action: 'grantRole', user: 'ada', role: 'reader' },
+    { action: 'grantPermission', role: 'reader', type: 'read', keys },
+    { action: 'enable', secret: 's'.repeat(32) },
+  ]
+  for (const change of changes) {
+    const command = { kind: 'access', change } as const
+    await whenActive(client, command, {}, (settings) => client.propose(command, settings))
+  }
+  // A user who may not write cannot activate a revision, and needs none.
+  const login = { user: 'ada', password: 'secret' }
+  const machines = machinesOf(current)
+  await using reader = kontiki.connectStore({ servers, timeoutMs, login, machines })
+  const notes = await reader.machines.db.transaction((tx) => tx.all('SELECT n FROM notes'))
+  expect(notes).toEqual([{ n: 1 }])
+
+  await b.close()
+  await c.close()
+  const upgraded = await openMember(current, places[1])
+  await expectStoreFeatures(upgraded)
+  await expectRevisions(upgraded.machines.db)
+})
 
 test('an early database has all revisions at its first transaction', patient, async () => {
   const [{ dataDir } = expect.fail()] = await newPlaces('a')
