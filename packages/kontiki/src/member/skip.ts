@@ -37,7 +37,7 @@ import type { MemberParts } from './parts.ts'
 /**
  * Returns the `backup` field for the cluster record of a restored directory. `bump` is the number
  * of skipped revisions, or null if the revision follows the index. Initial members compare the
- * field without `index`. Earlier releases compare all of it, and so refuse to bootstrap.
+ * field without `index`.
  */
 export function backupMark(hash: string, bump: number | null, index: number): string {
   return `${hash}+${bump ?? 'time'} skipped@${index}`
