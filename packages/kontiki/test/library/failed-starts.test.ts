@@ -36,7 +36,7 @@ test('a server listens although its own name cannot be resolved yet', async () =
   const [port] = (await freePorts(1)) as [number]
   const servers = `a=kontiki-0.invalid:${port}`
   const settings = { id: 'a', servers, storage: 'memory', stateMachine: new Counter() } as const
-  const server = await openServer(settings)
+  const server = await openServer({ ...settings, insecure: true })
   const client = openClient({ servers: `127.0.0.1:${port}` })
   try {
     expect(await client.propose({ add: 1 })).toBe(1)

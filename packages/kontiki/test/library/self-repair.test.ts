@@ -197,7 +197,7 @@ test('a rebuild is not forgotten with terms.json, whatever happens to starts.jso
   files.delete('terms.json')
   files.delete('starts.json')
   await expect(cluster.open('b', { rebuild: false })).rejects.toThrow('terms.json is missing')
-  expect(identityOf(await cluster.open('b')).waiting).toMatch(/terms\.json is missing/)
+  expect(identityOf(await cluster.open('b')).repairs?.pending).toMatch(/terms\.json is missing/)
 })
 
 test("a running server does not overwrite another server's directory", async () => {

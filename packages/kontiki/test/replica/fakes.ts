@@ -102,6 +102,11 @@ export class FakeStorage implements Storage {
   }
 }
 
+/** JSON turns the bytes of a command into an object. */
+function restoreCommand(key: string, value: unknown): unknown {
+  return key === 'command' ? Uint8Array.from(Object.values(value as object)) : value
+}
+
 class FakeTransport implements Transport {
   readonly #log: string[]
   readonly messages: Message[] = []
@@ -111,7 +116,7 @@ class FakeTransport implements Transport {
   }
 
   send(to: string, bytes: Uint8Array): void {
-    const message = JSON.parse(utf8Decode(bytes) ?? '') as Message
+    const message = JSON.parse(utf8Decode(bytes) ?? '', restoreCommand) as Message
     assert(message.to === to, 'a message goes to its receiver')
     this.messages.push(message)
     this.#log.push(`send ${describeMessage(message).split(' ', 1)[0]} to ${to}`)

@@ -20,12 +20,12 @@ function spaceWith(keys: number, history = 0): StoreSpace {
 }
 
 test.each([
-  [59, Infinity, true],
-  [61, 60_000, true],
-  [71, 10_000, true],
-  [86, 1000, false],
-])('at %i percent, done jobs are kept for %d ms', async (keys, keepMs, storesError) => {
-  expect(await spaceWith(keys, 5).allowanceFor(100)).toMatchObject({ keepMs, storesError })
+  [59, Infinity, false],
+  [61, 60_000, false],
+  [71, 10_000, false],
+  [86, 1000, true],
+])('at %i percent, done jobs are kept for %d ms', async (keys, keepMs, isNearlyFull) => {
+  expect(await spaceWith(keys, 5).allowanceFor(100)).toMatchObject({ keepMs, isNearlyFull })
 })
 
 test.each([79.9, 80.1])('at %d percent, done jobs have room, even if uncounted', async (keys) => {

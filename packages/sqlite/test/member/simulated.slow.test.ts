@@ -48,7 +48,7 @@ function differingAfterTrial(): () => number {
   return () => (new Error().stack?.includes('procedure-trial') ? 0 : calls++)
 }
 
-test('a procedure whose two runs differ is refused, unlike one that changes its values', async () => {
+test('a procedure is refused if two runs differ, but may change its own values', async () => {
   const insert = 'INSERT INTO t (n) VALUES (?) RETURNING n'
   const add = (tx: Transaction): void => void tx.run(insert, [randomUUID()])
   const change = (tx: Transaction, blobs: Uint8Array[]): unknown => {

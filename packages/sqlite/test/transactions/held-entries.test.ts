@@ -118,7 +118,7 @@ test('before the second revision, an entry with one of its commands is malformed
   await copy.write('CREATE TABLE t (n)')
   const write = ['write', encode(['batch', ['INSERT INTO t VALUES (1)', [], null]]), true, true]
   for (const command of [['hold'], ['commit', ['', 0, true], []], write]) {
-    await expect(copy.propose(command as Command)).rejects.toThrow(malformed())
+    await expect(copy.propose(command as unknown as Command)).rejects.toThrow(malformed())
   }
   expect(await copy.rows('SELECT n FROM t')).toEqual([])
 })
