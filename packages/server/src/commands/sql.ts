@@ -168,7 +168,7 @@ async function hasTls(flags: SqlFlags): Promise<boolean> {
   if (flags.dataDir === undefined) return flags.tls !== undefined
   const client = clientsFor(flags)(addressList(flags.servers))
   const reports = await client.status().finally(() => client.close())
-  return reports.some(({ status }) => status?.certificateExpiresAt !== undefined)
+  return reports.some(({ status }) => status === null || status.certificateExpiresAt !== undefined)
 }
 
 /** Throws unless `--user` limits what a port can do. Otherwise its clients have all rights. */

@@ -34,7 +34,7 @@ beforeAll(async () => {
   await provideDriver()
   writeCertificates(path('certs'), [{ name: 'a', host: '127.0.0.1' }], 1)
   writeFileSync(path('secret'), credentials.good)
-  db = await openDatabase({ id: 'a', servers: 'a=127.0.0.1:0', storage: 'memory' })
+  db = await openDatabase({ ...listed, dataDir: path('plain') })
   dbWithSecret = await openDatabase({ ...listed, dataDir: path('db'), secret: credentials.good })
 }, 900_000)
 
@@ -115,6 +115,7 @@ const ports = {
     return serve(start, token, [`--sql-listen=${start.host}:0`, withSecret, ...files('--sql-')])
   },
   'sql --listen': (start) => listen(start, [`--servers=${db.server.address}`]),
+  'sql --listen --data-dir': (start) => listen(start, ['--data-dir=plain']),
   'sql --listen with a secret': (start) => listen(start, clusterWithSecret()),
   'sql --listen --data-dir with a secret': (start) => listen(start, ['--data-dir=db']),
   'sql --listen with TLS': (start) => listen(start, [...clusterWithSecret(), ...files('--')]),
@@ -158,6 +159,7 @@ const table: Record<keyof typeof ports, [Outcomes, Outcomes]> = {
   ],
   'serve --sql-listen with TLS': [ofSqlServer, ofSqlServer],
   'sql --listen': [ofShell, ofShell],
+  'sql --listen --data-dir': [ofShell, ofShell],
   'sql --listen with a secret': [ofShell, ofPlainShell],
   'sql --listen --data-dir with a secret': [ofShell, ofPlainShell],
   'sql --listen with TLS': [ofShell, ofShell],
@@ -176,16 +178,16 @@ const rows = (Object.keys(ports) as (keyof typeof ports)[]).flatMap((name) => {
   })
 })
 
-/** Whether a row runs each time. The others start a process or a database, and are sampled. */
+/** Whether a row runs each time. The others start a process or a member, and are sampled. */
 function alwaysRuns({ name, host, kind, insecure, refusal }: (typeof rows)[number]): boolean {
-  if (!/^(serve|sql) /.test(name)) return name !== 'openDatabase' || refusal !== opens
+  if (!/^(serve|sql) /.test(name)) return /servers|Handler/.test(name) || refusal !== opens
   // These rows show that the cluster's TLS decides whether a SQL port needs it.
-  const isSqlWithoutTls = /(sql-listen|^sql --listen)( .*secret)?$/.test(name)
+  const isSqlWithoutTls = /sql.*-listen/.test(name) && !name.endsWith('with TLS')
   return isSqlWithoutTls && host === '0.0.0.0' && kind === 'good' && !insecure
 }
 
 const costly = rows.filter((row) => !alwaysRuns(row))
-const chosen = [...rows.filter(alwaysRuns), ...sampleOf('rows of the ports', costly, 3)]
+const chosen = [...rows.filter(alwaysRuns), ...sampleOf('rows of the ports', costly, 2)]
 let startCount = 0
 
 test.each(chosen)('$name at $host with $kind credential, insecure: $insecure', async (row) => {
