@@ -24,12 +24,14 @@ const createsCurrentDate = new WeakMap<object, boolean>()
  *
  * Only a replacement of the class `Date` can change the result of `new Date()`. But libraries that
  * copy or compare values depend on the identity of that class. So it is replaced only if `code`
- * itself has such a call, and not for a call in another function.
+ * itself has such a call, and not for a call in another function. A trial finds such a call by
+ * passing `helperTime`, which then gives its time.
  */
 export function withEntryTime<Result>(
   { index, dateMs, seed }: EntryValues,
   code: object,
   action: () => Result,
+  helperTime?: () => number,
 ): Result {
   // With `--frozen-intrinsics`, only the context has the entry's values.
   if (!Object.isExtensible(Math)) return action()
@@ -54,7 +56,8 @@ export function withEntryTime<Result>(
   clock.now = now
   Math.random = random
   try {
-    return needsDateClass(code) ? withDateClass(now, action) : action()
+    if (needsDateClass(code)) return withDateClass(now, action)
+    return helperTime === undefined ? action() : withDateClass(helperTime, action, now)
   } finally {
     isOver = true
     clock.now = outerNow
@@ -71,14 +74,24 @@ function needsDateClass(code: object): boolean {
   return needs
 }
 
-/** Calls a synchronous function while the global `Date` takes the current time from `time`. */
-export function withDateClass<Result>(time: () => number, action: () => Result): Result {
+/** An offset that changes every field of a date, from the year to the millisecond. */
+export const dateShiftMs: number = 400 * 86_400_000 + 3_661_001
+
+/**
+ * Calls a synchronous function while the global `Date` takes the current time from `time`. If
+ * `ownNow` is given, it is `Date.now`.
+ */
+export function withDateClass<Result>(
+  time: () => number,
+  action: () => Result,
+  ownNow?: () => number,
+): Result {
   const real = Date
   const { constructor: usual } = real.prototype
   // Use `time` only while the proxy is the global `Date`, because code may keep a reference to it.
   const now = (): number => (Date === other ? time() : real.now())
   const other: DateConstructor = new Proxy(real, {
-    get: (_, key) => (key === 'now' ? now : Reflect.get(real, key)),
+    get: (_, key) => (key === 'now' ? (ownNow ?? now) : Reflect.get(real, key)),
     apply: () => new real(now()).toString(),
     construct: (_, given, kind) =>
       Reflect.construct(real, given.length ? given : [now()], kind === other ? real : kind),

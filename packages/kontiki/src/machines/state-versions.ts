@@ -4,7 +4,7 @@
  * the program that replays it.
  */
 
-import { withDateClass } from '../base/entry-time.ts'
+import { dateShiftMs, withDateClass } from '../base/entry-time.ts'
 import type { Steps } from '../base/steps.ts'
 import { quoted } from '../settings/index.ts'
 import {
@@ -33,9 +33,6 @@ import { findMissingField, type Upgrade, upgradeState } from './state-upgrade.ts
  * and results with more types than JSON has.
  */
 export const format2Feature = 'defineMachine format 2'
-
-/** Shifts the clock in a migration's second dry run. It changes every field of a date. */
-const dateShiftMs = 400 * 86_400_000 + 3_661_001
 
 const unrecordedText =
   'the log cannot contain the result of state(), which is too large, or has values that a ' +

@@ -45,8 +45,8 @@ export function activeProcedure(
 }
 
 /** Returns a procedure in which `Date` and `Math.random` give the values of a log entry. */
-export function atEntry(procedure: Procedure, entry: Entry): Procedure {
-  return (...given) => withEntryTime(entry, procedure, () => procedure(...given))
+export function atEntry(procedure: Procedure, entry: Entry, helperTime?: () => number): Procedure {
+  return (...given) => withEntryTime(entry, procedure, () => procedure(...given), helperTime)
 }
 
 /** Errors whose messages can differ between versions of Node, so a result must not contain them. */

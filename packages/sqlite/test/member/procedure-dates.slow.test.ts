@@ -1,0 +1,42 @@
+/** `new Date()` in a function that a procedure calls, which does not get the entry's time. */
+import { openCluster } from '@kontiki/testing'
+import { beforeAll, expect, test } from 'vitest'
+import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import type { Transaction } from '../../src/index.ts'
+
+beforeAll(async () => void (await provideDriver()), 900_000)
+
+const RealDate = Date
+
+const today = (): string => new Date().toISOString().slice(0, 10)
+const entryTime = (): string => new Date(Date.now()).toISOString()
+const isDateClass = (kind: unknown): boolean => kind === Date
+
+function clusterThatStores(value: () => string) {
+  const add = (tx: Transaction): void => void tx.run('INSERT INTO t VALUES (?)', [value()])
+  const database = { migrations: ['CREATE TABLE t (n)'], procedures: { add: { 1: add } } }
+  return openCluster(3, { database })
+}
+
+test("a procedure that stores a helper's new Date() is refused", async () => {
+  await using cluster = clusterThatStores(today)
+  await expect(cluster.db.call('add')).rejects.toMatchObject({
+    code: 'PROCEDURE_FAILED',
+    outcome: 'notApplied',
+    message: expect.stringContaining('new Date(Date.now())'),
+  })
+  expect(await cluster.db.all('SELECT n FROM t')).toEqual([])
+  expect(Date).toBe(RealDate)
+})
+
+test("a helper may log new Date(), store the entry's time, and compare with Date", async () => {
+  const logged: string[] = []
+  await using cluster = clusterThatStores(() => {
+    logged.push(today())
+    return `${isDateClass(RealDate)} ${entryTime()}`
+  })
+  await cluster.db.call('add')
+  await cluster.settle()
+  const rows = await cluster.db.all('SELECT n FROM t')
+  expect(rows).toEqual([{ n: expect.stringMatching(/^true \d{4}-/) }])
+})
