@@ -17,6 +17,9 @@ const readsPerMs = 100_000
 /** Matches `new Date()`, `Date()` and a minifier's `new Date`. */
 const currentDatePattern = /\bDate\s*\(\s*\)|\bnew\s+Date\b(?!\s*\()/
 
+/** Matches a comment. The white space before it rules out a URL in a string. */
+const commentPattern = /\s\/\/[^\n]*|\s\/\*.*?\*\//gs
+
 const createsCurrentDate = new WeakMap<object, boolean>()
 
 /**
@@ -68,7 +71,7 @@ export function withEntryTime<Result>(
 function needsDateClass(code: object): boolean {
   let needs = createsCurrentDate.get(code)
   if (needs === undefined) {
-    needs = currentDatePattern.test(String(code))
+    needs = currentDatePattern.test(String(code).replace(commentPattern, ' '))
     createsCurrentDate.set(code, needs)
   }
   return needs

@@ -47,6 +47,14 @@ test('the class Date keeps its identity in a command that does not need the time
   expect(resultOf(find)).toEqual(['date', 'date'])
 })
 
+test('a comment that mentions new Date() does not replace the class', () => {
+  // The test runner removes the comments of this file's own functions.
+  const commandWith = (code: string) => new Function('real', `return () => ${code}`)(Date)
+  expect(resultOf(commandWith('// not new Date()\n Date === real'))).toBe(true)
+  expect(resultOf(commandWith('/* not\n new Date() */ Date === real'))).toBe(true)
+  expect(resultOf(commandWith("'https://a/*' && +new Date() /* now */"))).toBe(5000)
+})
+
 test('Math.random does not change the numbers of context.random', () => {
   const alone = resultOf((_, __, { random }) => [random(), random()])
   const mixed = resultOf((_, __, { random }) => [random(), Math.random() * 0 + random()])
