@@ -106,24 +106,22 @@ function warnOfUninitializedField(field: string): void {
 }
 
 /**
- * Returns the path of a field that the new initial state (`after`) has, and that neither the old
- * one (`before`) nor `state` has; null if there is none. `count++` on a missing field stores NaN.
+ * Yields the path of each field that the new initial state (`after`) has, and that neither the old
+ * one (`before`) nor `state` has. `count++` on a missing field stores NaN.
  */
-export function findMissingField(
+export function* missingFields(
   before: unknown,
   after: unknown,
   state: unknown,
   seen: Set<unknown> = new Set(),
-): string | null {
-  if (!isPlainObject(state) || !isPlainObject(after) || seen.has(after)) return null
+): Generator<string> {
+  if (!isPlainObject(state) || !isPlainObject(after) || seen.has(after)) return
   seen.add(after)
   const known = isPlainObject(before) ? before : {}
   for (const [key, initial] of Object.entries(after)) {
     const isSpoilt = Number.isNaN(state[key]) && !Number.isNaN(initial)
     const isMissing = !Object.hasOwn(state, key) || isSpoilt
-    if (isMissing && initial !== undefined && !Object.hasOwn(known, key)) return key
-    const rest = findMissingField(known[key], initial, state[key], seen)
-    if (rest !== null) return `${key}.${rest}`
+    if (isMissing && initial !== undefined && !Object.hasOwn(known, key)) yield key
+    for (const rest of missingFields(known[key], initial, state[key], seen)) yield `${key}.${rest}`
   }
-  return null
 }

@@ -26,7 +26,7 @@ import {
   type StateCopies,
   unrecordedState,
 } from './state-record.ts'
-import { findMissingField, type Upgrade, upgradeState } from './state-upgrade.ts'
+import { missingFields, type Upgrade, upgradeState } from './state-upgrade.ts'
 
 /**
  * The built-in feature that enables initial states in activation entries, timestamps in commands,
@@ -150,7 +150,7 @@ export class StateVersions {
     if (!includesFeatures(markAllUsed(active), known)) return null
     const record = this.baseline?.record ?? unrecordedState
     if (record === unrecordedState || this.#hasOwnRestore) return null
-    const field = findMissingField(this.#decode(record), this.#definition.state(), state)
+    const field = this.#missingField(record, state)
     if (field === null) return null
     return (
       `state() has the field ${quoted(field)}, which version ${known.version} did not have when ` +
@@ -168,9 +168,17 @@ export class StateVersions {
       return `${unrecordedText}; return a small new state, and fill it with a command`
     }
     if (this.migrates(known)) return null
-    const field = findMissingField(undefined, this.#definition.state(), state)
+    const field = this.#missingField(unrecordedState, state)
     if (field === null) return null
     return `${unrecordedText}; add its field ${quoted(field)} in migrate[${known.version}]`
+  }
+
+  /** Returns a missing field of `state()`. A random key is none, so it must recur in two calls. */
+  #missingField(record: string, state: unknown): string | null {
+    const before = this.#decode(record)
+    const find = (): string[] => [...missingFields(before, this.#definition.state(), state)]
+    const first = new Set(find())
+    return first.size === 0 ? null : (find().find((field) => first.has(field)) ?? null)
   }
 
   get #hasOwnRestore(): boolean {

@@ -1,5 +1,5 @@
 /** Deploys that change the shape of a state, with servers that replay and servers that restore. */
-import { randomBytes } from 'node:crypto'
+import { randomBytes, randomUUID } from 'node:crypto'
 import { defineMachine, type Machine } from 'kontiki'
 import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { openCluster } from '../../src/index.ts'
@@ -294,6 +294,16 @@ test('all servers have the same state even if state() is random', async () => {
   const state = await calls.queries.all()
   await deploy(machine)
   expect(await calls.queries.all()).toEqual(state)
+})
+
+test('a random key in state() is no new field, and hides none', async () => {
+  const state = () => ({ users: { [randomUUID()]: 'admin' } })
+  const { calls, deploy } = start('alone', program(1, state))
+  const before = await calls.queries.all()
+  await deploy(program(1, state))
+  expect(await calls.queries.all()).toEqual(before)
+  const withCount = program(1, () => ({ ...state(), count: 0 }))
+  await expect(deploy(withCount, ['s1'])).rejects.toThrow("state() has the field 'count'")
 })
 
 const noise = randomBytes(300 * 1024).toString('base64')
