@@ -23,9 +23,10 @@ export function checkLineEnds(name: string, script: string, later: readonly stri
   throw refusal(name, `${problem}; ${remedy}`)
 }
 
+/** Also ignores the kind of line end within a string or a name, where a CR hides nothing. */
 function withoutLayout(sql: string): string {
   return tokensOf(sql)
-    .map(({ text }) => text)
+    .map(({ text }) => text.replaceAll('\r', '\n'))
     .join(' ')
     .replace(/ ;$/, '')
 }

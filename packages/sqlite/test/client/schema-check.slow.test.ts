@@ -317,6 +317,11 @@ test('a new migration is refused if a comment hides lines that end with CR', asy
   expect(await corrected.rows('SELECT * FROM rooms, seats')).toEqual([])
 })
 
+test('a migration runs although its string contains a CR', async () => {
+  const copy = new Copy({ migrations: ["CREATE TABLE t (x); INSERT INTO t VALUES ('a\rb')"] })
+  expect(await copy.rows('SELECT * FROM t')).toEqual([['a\rb']])
+})
+
 test('a migration runs although its comment contains a CR', async () => {
   const copy = new Copy({ migrations: ['-- A pasted\rnote\nCREATE TABLE seats (x)'] })
   expect(await copy.rows('SELECT * FROM seats')).toEqual([])
