@@ -107,6 +107,15 @@ test('an insert gives each instance its own id, or none', async () => {
   })
 })
 
+test('the query interface inserts without a model', async () => {
+  const { sequelize, names } = await openBlog()
+  const queries = sequelize.getQueryInterface()
+  await queries.bulkInsert('people', [{ name: 'a' }], {}, null)
+  for (const name of 'ab')
+    await queries.insert(null, 'people', { name }, { ignoreDuplicates: true })
+  expect(await names()).toEqual(['a', 'b'])
+})
+
 test('a query runs all of its SQL, or is refused', async () => {
   const { sequelize, names } = await openBlog()
   const insert = (name: string) => `INSERT INTO people (name) VALUES ('${name}');`

@@ -83,6 +83,7 @@ function mayConflict(options?: Options): boolean {
   return Boolean(options?.ignoreDuplicates || options?.updateOnDuplicate)
 }
 
-function idFieldOf(columns: Attributes = {}): string | undefined {
-  return Object.values(columns).find((column) => column.autoIncrement)?.field
+/** The query interface passes null for an insert without an instance. */
+function idFieldOf(columns?: Attributes | null): string | undefined {
+  return Object.values(columns ?? {}).find((column) => column.autoIncrement)?.field
 }
