@@ -122,8 +122,12 @@ describe.each([
     await source.transaction(async (manager: Untyped) => {
       const insert = (users: Untyped[]) => manager.insert('user', users)
       const upsert = (users: Untyped[]) => manager.upsert('user', users, ['name'])
-      const ignore = (users: Untyped[]) =>
-        manager.createQueryBuilder().insert().into('user').values(users).orIgnore().execute()
+      const build = (users: Untyped[]) =>
+        manager.createQueryBuilder().insert().into('user').values(users)
+      const ignore = (users: Untyped[]) => build(users).orIgnore().execute()
+      const commented = (users: Untyped[]) => build(users).comment('a\nnote').execute()
+      const commentedUpsert = (users: Untyped[]) =>
+        build(users).orUpdate(['name'], ['name']).comment('RETURNING soon').execute()
       const named = (names: string) => [...names].map((name) => ({ name }))
       const own = kind === 'uuid' ? 'own' : 100
       for (const [write, users, hasIds] of [
@@ -133,6 +137,8 @@ describe.each([
         [ignore, named('ij'), true],
         [ignore, named('kal'), false],
         [ignore, named('a'), false],
+        [commented, named('pq'), true],
+        [commentedUpsert, named('ra'), true],
         [insert, [{ name: 'm' }, { name: 'n', id: own }, { name: 'o' }], true],
       ] as [typeof insert, Untyped[], boolean][]) {
         const names = users.map(({ name }) => name)

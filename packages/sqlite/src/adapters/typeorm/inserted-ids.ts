@@ -65,14 +65,17 @@ function generatedIdOf({ primaryColumns }: Metadata): Column | undefined {
 
 /** Makes an insert of TypeORM's query builder return its ids, unless they can be counted. */
 export function withReturnedIds(sql: string, entities: readonly Metadata[]): string {
-  const [, table, firstColumn] = /^INSERT INTO "([^"]+)"[^(]*\("([^"]+)"/.exec(sql) ?? []
-  if (table === undefined || !sql.includes(') VALUES (') || sql.includes(' RETURNING ')) return sql
-  const mayConflict = sql.includes(' ON CONFLICT ')
-  if (!mayConflict && !sql.includes('), (')) return sql
+  const insert = sql.replace(/^\/\*.*?\*\/ /s, '')
+  const [, table, firstColumn] = /^INSERT INTO "([^"]+)"[^(]*\("([^"]+)"/.exec(insert) ?? []
+  if (table === undefined || !insert.includes(') VALUES (') || insert.includes(' RETURNING '))
+    return sql
+  // After a comment, the driver `sqlite` reports no rowid from which TypeORM could count.
+  const cannotCount = insert !== sql || insert.includes(' ON CONFLICT ')
+  if (!cannotCount && !insert.includes('), (')) return sql
   const metadata = entities.find(({ tableName }) => tableName === table)
   const id = metadata && generatedIdOf(metadata)?.databaseName
-  const hasOnlyNewIds = id === firstColumn && !/(VALUES|\),) \((?!NULL\b)/.test(sql)
-  if (id === undefined || (!mayConflict && hasOnlyNewIds)) return sql
+  const hasOnlyNewIds = id === firstColumn && !/(VALUES|\),) \((?!NULL\b)/.test(insert)
+  if (id === undefined || (!cannotCount && hasOnlyNewIds)) return sql
   return `${sql} RETURNING "${id}" AS ${returnedId}`
 }
 

@@ -64,18 +64,11 @@ export interface RunnerContext {
 
 /** Extends the runner of TypeORM's own SQLite driver. */
 export function runnerClass(Base: RunnerClass, context: RunnerContext): RunnerClass {
-  const { session, migrations } = context
-  const { QueryFailedError } = context.typeorm
-  const settings = {
-    // TypeORM releases a runner some microtasks after the rollback. The pause covers that gap.
-    afterRollback: () => sleep(session.clock, 0),
-    // Calls such as `createIndices` read and change the schema concurrently.
-    keepsOrder: true,
-  }
+  const { session, migrations, typeorm } = context
   return class KontikiQueryRunner extends Base {
     readonly #session = session.acquire('runner')
-    readonly #connection = new OrmConnection(this.#session, migrations, settings)
-    readonly #levels = new TransactionLevels(this, this.#connection, QueryFailedError)
+    readonly #connection = connect(this.#session, migrations)
+    readonly #levels = new TransactionLevels(this, this.#connection, typeorm.QueryFailedError)
     #hasRolledBack = false
 
     async query(sql: string, params?: unknown, isStructured = false): Promise<unknown> {
@@ -141,6 +134,15 @@ export function runnerClass(Base: RunnerClass, context: RunnerContext): RunnerCl
   }
 }
 
+function connect(session: Session, migrations: MigrationScope): OrmConnection {
+  return new OrmConnection(session, migrations, {
+    // TypeORM releases a runner some microtasks after the rollback. The pause covers that gap.
+    afterRollback: () => sleep(session.clock, 0),
+    // Calls such as `createIndices` read and change the schema concurrently.
+    keepsOrder: true,
+  })
+}
+
 /** Runs a statement, and reports it to TypeORM's logger and subscribers. */
 async function runQuery(
   context: RunnerContext,
@@ -163,7 +165,7 @@ async function runQuery(
     const table = await connection.execute(...native.bind(sql, params, context.nativeValues))
     const fields = native === sqlite3 ? sqlite3Result(sql, table) : betterSqlite3Result(table)
     result = Object.assign(new typeorm.QueryResult(), fields)
-    if (sql.startsWith('INSERT ')) linkResult(result, table)
+    if (isInsert(sql, table)) linkResult(result, table)
   } catch (cause) {
     const error = native.errorOf(cause)
     logger.logQueryError(error, sql, params, runner)
@@ -176,6 +178,10 @@ async function runQuery(
   return result
 }
 
+function isInsert(sql: string, table: Table): boolean {
+  return sql.startsWith('INSERT ') || hasReturnedIds(table)
+}
+
 /** Returns the result as TypeORM's driver `better-sqlite3` does. */
 function betterSqlite3Result(table: Table): Partial<QueryResult> {
   if (table.columns.length === 0 || hasReturnedIds(table))
@@ -186,8 +192,7 @@ function betterSqlite3Result(table: Table): Partial<QueryResult> {
 
 /** Returns the result as TypeORM's driver `sqlite` does. */
 function sqlite3Result(sql: string, table: Table): Partial<QueryResult> {
-  if (sql.startsWith('INSERT '))
-    return { raw: Number(table.lastInsertRowid), affected: table.changes }
+  if (isInsert(sql, table)) return { raw: Number(table.lastInsertRowid), affected: table.changes }
   if (/^(UPDATE|DELETE) /.test(sql)) return { raw: undefined, affected: table.changes }
   const records = rowObjects(table)
   return { raw: records, records }
