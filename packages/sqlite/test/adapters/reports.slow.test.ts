@@ -2,7 +2,7 @@
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as sqliteProxy from 'drizzle-orm/sqlite-proxy'
-import { beforeAll, expect, test } from 'vitest'
+import { beforeAll, expect, test, vi } from 'vitest'
 import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
 import { openDrizzle } from '../../src/adapters/drizzle/driver.ts'
 import { drizzle, migrate } from '../../src/drizzle.ts'
@@ -85,6 +85,23 @@ test.each([
     else await expect(target.executeRaw(query)).rejects.toThrow(outcome)
     await transaction.rollback()
   }
+})
+
+test("Prisma's first transaction does not wait for one request per table", async () => {
+  const tables = Array.from({ length: 120 }, (_, i) => `CREATE TABLE t${i} (at DATETIME)`)
+  const { db } = new Copy({ migrations: [`${tables.join(';')}; INSERT INTO t110 VALUES (5)`] })
+  const adapter = await prismaAdapter(db).connect()
+  const reads = vi.spyOn(db, 'table')
+  await (await adapter.startTransaction()).rollback()
+  expect(reads.mock.calls.length).toBeLessThan(10)
+  const purge = (table: string) =>
+    adapter.executeRaw({
+      sql: `DELETE FROM ${table} WHERE at < ?`,
+      args: ['2030-01-01T00:00:00.000Z'],
+      argTypes: [{ scalarType: 'datetime' }],
+    })
+  await expect(purge('t110')).rejects.toThrow('its stored dates are numbers')
+  expect(await purge('t10')).toBe(0)
 })
 
 test("the JSON of Prisma's error names the fields of a failed constraint", async () => {

@@ -13,6 +13,9 @@ type Format = PrismaAdapterSettings['timestampFormat']
 /** Only the first rows of a table are read, so that a large table does not delay the start. */
 const sampledRowsMax = 10_000
 
+/** Prisma gives a transaction two seconds to begin, which is too short for a request per table. */
+const tablesPerRead = 25
+
 const dateColumnsQuery = `SELECT t.name, c.name FROM sqlite_schema t, pragma_table_info(t.name) c
   WHERE t.type = 'table' AND t.rootpage > 0 AND upper(c.type) = 'DATETIME'`
 
@@ -54,16 +57,25 @@ export class StoredDates {
       const earlier = columnsByTable.get(String(table)) ?? []
       columnsByTable.set(String(table), [...earlier, quotedName(column)])
     }
-    for (const [table, columns] of columnsByTable) {
-      const has = (type: string) => `max('${type}' IN (${columns.map((one) => `typeof(${one})`)}))`
-      const sample = `SELECT ${columns} FROM ${quotedName(table)} LIMIT ${sampledRowsMax}`
-      const { rows } = await this.#read(`SELECT ${has('integer')}, ${has('text')} FROM (${sample})`)
-      const [hasNumbers, hasStrings] = rows.flat()
-      const [hasOwn, hasOther] =
-        this.#format === 'unixepoch-ms' ? [hasNumbers, hasStrings] : [hasStrings, hasNumbers]
-      // A table can have both formats, as after a default of SQL. Then the setting decides.
-      if (hasOther && (!hasOwn || this.#format === undefined))
-        this.#refusedTables.add(table.toLowerCase())
+    const tables = [...columnsByTable.keys()]
+    const queries = [...columnsByTable].map(([table, columns], i) => typesQuery(i, table, columns))
+    while (queries.length > 0) {
+      const { rows } = await this.#read(queries.splice(0, tablesPerRead).join(' UNION ALL '))
+      for (const [position, hasNumbers, hasStrings] of rows) {
+        const [hasOwn, hasOther] =
+          this.#format === 'unixepoch-ms' ? [hasNumbers, hasStrings] : [hasStrings, hasNumbers]
+        // A table can have both formats, as after a default of SQL. Then the setting decides.
+        if (hasOther && (!hasOwn || this.#format === undefined))
+          this.#refusedTables.add(String(tables[Number(position)]).toLowerCase())
+      }
     }
   }
+}
+
+/** Selects `position`, whether the columns have numbers, and whether they have strings. */
+function typesQuery(position: number, table: string, columns: readonly string[]): string {
+  const types = columns.map((one) => `typeof(${one})`)
+  const flags = `'integer' IN (${types}) AS is_number, 'text' IN (${types}) AS is_string`
+  const sample = `SELECT ${flags} FROM ${quotedName(table)} LIMIT ${sampledRowsMax}`
+  return `SELECT ${position}, max(is_number), max(is_string) FROM (${sample})`
 }
