@@ -6,7 +6,9 @@ import { KontikiError } from 'kontiki'
 import { type Deadline, withoutRequestSpans } from 'kontiki/internal/library'
 import type { Command } from '../engine/commands.ts'
 import { SqlError } from '../engine/errors.ts'
-import { decodeResponse, encode } from '../engine/values.ts'
+import { revision6 } from '../engine/features.ts'
+import { revisionQuery } from '../engine/notes.ts'
+import { decodeResponse, encode, type PackedTable } from '../engine/values.ts'
 import { ask, isUnknownToServer, type Route } from './route.ts'
 
 /** A commit that uses each revision. It is malformed without them, and a conflict with them. */
@@ -72,6 +74,13 @@ export class EstablishedRevisions {
     const missing = (await this.#route.missingMembers?.()) ?? ''
     return new SqlError('NOT_ACTIVE', `${problem}: start all members, or upgrade a voter${missing}`)
   }
+}
+
+/** Whether an entry has run under `revision6`, which is not established, so that later ones do. */
+export async function hasRevision6(route: Route, { settings }: Deadline): Promise<boolean> {
+  const query = encode([revisionQuery, [], false, Math.min(settings.timeoutMs, 2 ** 31)])
+  const [, rows] = decodeResponse(await route.query(query, settings)) as PackedTable
+  return rows[0]?.[0] === revision6
 }
 
 /** The probe may have been applied, but the caller's write has not been sent. */
