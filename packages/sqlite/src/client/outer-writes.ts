@@ -8,7 +8,6 @@ import { refusal, type SqlError } from '../engine/errors.ts'
 interface CallbackRun {
   /** The run of the callback that has begun this transaction, if any. */
   readonly outer: CallbackRun | undefined
-  readonly owner: object | undefined
   isOpen: () => boolean
   refused: SqlError | null
 }
@@ -30,9 +29,8 @@ export class OuterWrites {
   async watch<Result>(
     callback: () => Result | PromiseLike<Result>,
     isOpen: () => boolean = () => true,
-    owner?: object,
   ): Promise<Result> {
-    const run: CallbackRun = { outer: this.#openRun, owner, isOpen, refused: null }
+    const run: CallbackRun = { outer: this.#openRun, isOpen, refused: null }
     this.#runningCallbacks += 1
     try {
       const result = await this.#currentRun.run(run, callback)
@@ -48,11 +46,6 @@ export class OuterWrites {
   /** Whether the caller is part of the callback of an open transaction. */
   get isInCallback(): boolean {
     return this.#openRun !== undefined
-  }
-
-  /** The `owner` of that callback, to which an adapter can pass a write instead. */
-  get owner(): object | undefined {
-    return this.#openRun?.owner
   }
 
   /** Throws if the caller, which is about to write, is part of a transaction's callback. */

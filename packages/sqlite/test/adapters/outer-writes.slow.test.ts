@@ -18,13 +18,13 @@ const withCallbacks = Object.entries(allSubjects).filter(
 
 const textOf = (error: Untyped) => `${error?.message} ${error?.cause?.message}`
 
-describe.each(withCallbacks)('with %s', (name, openSubject) => {
+describe.each(withCallbacks)('with %s', (_, openSubject) => {
   test('a write on the outer object, or on db, fails the whole transaction', async () => {
     const db = open()
     const orm = await openSubject(libraries, db, { holdMs: 1 })
-    const statements = [() => orm.all(addSql(1, -30)), () => orm.all(addSql(1, -30)).catch(ignore)]
     for (const write of [
-      ...(name === 'Knex' ? [] : statements),
+      () => orm.all(addSql(1, -30)),
+      () => orm.all(addSql(1, -30)).catch(ignore),
       () => orm.transaction((inner) => inner.all(addSql(1, -30))),
       () => db.run(addSql(1, -30)),
     ]) {
@@ -54,26 +54,6 @@ describe.each(withCallbacks)('with %s', (name, openSubject) => {
     })
     expect(await balancesOf(db)).toEqual([103, 130])
   })
-})
-
-test("a statement on Knex's outer object joins the callback's transaction", async () => {
-  const db = open()
-  const orm = allSubjects.Knex(libraries, db)
-  const undone = orm.transaction(async () => {
-    await orm.all(addSql(1, -30))
-    const [{ balance }] = await orm.all('SELECT balance FROM accounts WHERE id = 1')
-    throw new Error(`the balance was ${balance}`)
-  })
-  await expect(undone).rejects.toThrow('the balance was 70')
-  expect(await balancesOf(db)).toEqual(unchanged)
-  const hooks: Promise<unknown>[] = []
-  await orm.transaction(async (tx) => {
-    hooks.push(orm.all(addSql(1, -10)))
-    await tx.all(addSql(2, 30))
-    hooks.push(orm.transaction((own) => own.all(addSql(1, -20))))
-  })
-  await Promise.all(hooks)
-  expect(await balancesOf(db)).toEqual([70, 130])
 })
 
 test('a callback of Knex can write on the outer object after its own commit', async () => {

@@ -224,11 +224,7 @@ function runCallback(
     if (!transactor.isCompleted()) await connection.drain(isNested)
     return result
   }
-  const ended = connection.session.outerWrites.watch(
-    run,
-    () => connection.inTransaction,
-    connection,
-  )
+  const ended = connection.session.outerWrites.watch(run, () => connection.inTransaction)
   return endsByHand ? void ended.catch((error) => transactor.rollback(error)) : ended
 }
 

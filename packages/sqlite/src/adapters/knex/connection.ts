@@ -68,7 +68,6 @@ export class Connection extends HookConnection {
   /** Set by a raw COMMIT or ROLLBACK, which Knex does not notice. True means committed. */
   #rawEndCommitted: Promise<boolean> | null = null
   #isMigration = false
-  #hasJoinedWrite = false
   /** The limits of queries that precede the write lock. Null in a serializable transaction. */
   #earlyLimits: OperationSettings | null = null
   /** The transaction begins after these queries, so that they cannot see its later writes. */
@@ -103,11 +102,7 @@ export class Connection extends HookConnection {
       const mayContinue = this.#isMigration && (await this.#rawEndCommitted)
       if (!mayContinue) throw refusal('this call', 'its transaction has ended')
     }
-    if (this.#state === 'idle') {
-      const { owner } = this.session.outerWrites
-      if (owner instanceof Connection && owner.#isJoinedBy(sql)) return owner.execute(sql, params)
-      return (await this.ready()).table(sql, params, limits)
-    }
+    if (this.#state === 'idle') return (await this.ready()).table(sql, params, limits)
     if (this.isReadOnly) checkReadOnly(sql)
     if (this.#state === 'announced') {
       if (this.#earlyLimits !== null && needsNoLock(sql))
@@ -120,16 +115,6 @@ export class Connection extends HookConnection {
     // In a transaction, Knex leaves foreign keys on, and dropping the old table would cascade.
     if (rebuildsTable.test(sql)) await prepareRebuild(transaction)
     return transaction.table(sql, params)
-  }
-
-  /**
-   * Whether a statement that the callback sends to the outer object runs in this transaction.
-   * Directus calls its hooks with that object. After their first write, their queries must see it.
-   */
-  #isJoinedBy(sql: string): boolean {
-    if (parsePragma(sql) !== null || transactionControl(sql) !== null) return false
-    this.#hasJoinedWrite ||= !isRead(sql)
-    return this.#hasJoinedWrite
   }
 
   async control(control: 'begin' | 'commit' | 'rollback', isRaw = false): Promise<Table> {
@@ -188,7 +173,6 @@ export class Connection extends HookConnection {
     this.#state = 'idle'
     this.#earlyLimits = null
     this.isReadOnly = false
-    this.#hasJoinedWrite = false
     this.#laterSteps += 1
     if (typeof state !== 'string') {
       // A rollback ignores a failed BEGIN, which the first statement has already reported.
