@@ -13,6 +13,7 @@ import {
   knownOptions,
   type OperationSettings,
   operationOptions,
+  outsideCallbacks,
   type Preparation,
   paceMethods,
   pick,
@@ -220,7 +221,8 @@ export class Store<Value = unknown> extends Keyspace<Value> {
     checkSignal(signal)
     checkFunction('onError', onError)
     const periodic = new PeriodicTask(this.#connection, name, schedule, task, known)
-    return withAnySignal([this.#connection.closed, signal], (ended) => periodic.repeat(ended))
+    const signals = [this.#connection.closed, signal]
+    return outsideCallbacks(() => withAnySignal(signals, (ended) => periodic.repeat(ended)))
   }
 
   /**

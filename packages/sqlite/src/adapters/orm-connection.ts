@@ -95,7 +95,8 @@ export class OrmConnection {
       await this.drain(isNested)
       return result
     }
-    return this.#session.outerWrites.watch(run, () => this.inTransaction && !this.#hasSentCommit)
+    const isOpen = (): boolean => this.inTransaction && !this.#hasSentCommit
+    return this.#session.outerWrites.watch(this, run, isOpen)
   }
 
   /** Waits for the statements of its transaction that the program has not awaited. */
@@ -113,14 +114,14 @@ export class OrmConnection {
       throw new SqlError('SQLITE_ERROR', 'cannot commit - no transaction is active')
     if (this.#commitError !== null) throw this.#commitError
     this.#hasSentCommit = true
-    await (await this.#transaction).commit()
+    await this.#session.outerWrites.followEnd(this, 'commit', (await this.#transaction).commit())
     this.#transaction = null
   }
 
   async rollback(): Promise<void> {
     const transaction = await this.#transaction?.catch(() => null)
     if (!transaction) return
-    await transaction.rollback()
+    await this.#session.outerWrites.followEnd(this, 'rollback', transaction.rollback())
     await this.#settings.afterRollback?.()
     this.#transaction = null
   }

@@ -1,46 +1,83 @@
 /**
- * Refuses the writes that the callback of a transaction makes on the database or the ORM, instead
- * of on the transaction. No rollback would undo such a write.
+ * Holds back the writes that have the async context of a transaction's callback, but are made on
+ * the database or the ORM. No rollback would undo such a write, so it runs only after the commit.
+ * It never joins the transaction: a shared queue gives that context to other requests' writes too.
  */
-import { AsyncLocalStorage } from 'node:async_hooks'
+import { type CallClock, runningCallback } from 'kontiki/internal/library'
 import { refusal, type SqlError } from '../engine/errors.ts'
 
 interface CallbackRun {
   /** The run of the callback that has begun this transaction, if any. */
   readonly outer: CallbackRun | undefined
+  readonly writes: OuterWrites
+  /** Stands for the transaction. Its nested callbacks have the same owner. */
+  readonly owner: object
   isOpen: () => boolean
-  refused: SqlError | null
 }
+
+interface WaitingWrite {
+  readonly owner: object
+  settle(hasCommitted: boolean | Promise<boolean>): void
+}
+
+/** A callback that awaits such a write keeps the write lock this long before it gets the error. */
+const waitMaxMs = 1000
 
 const hasEnded = (): boolean => false
 
-const advice =
-  "no rollback would undo it; run it on the callback's transaction (tx, trx or manager, or the " +
-  'option transaction of Sequelize), or after the transaction'
+const currentRun = () => runningCallback.getStore() as CallbackRun | undefined
+
+/** Counts the callbacks of all databases. */
+let runningCount = 0
+
+function outerWriteError(): SqlError {
+  const advice =
+    "no rollback would undo it; run it on the callback's transaction (tx, trx or manager, or the " +
+    'option transaction of Sequelize), or after the transaction. If a shared queue or limiter ' +
+    'has started it for another request, wrap each of its tasks in AsyncResource.bind'
+  return refusal('a write outside the transaction whose callback makes it', advice)
+}
 
 export class OuterWrites {
-  readonly #currentRun = new AsyncLocalStorage<CallbackRun>()
-  #runningCallbacks = 0
+  readonly #waiting = new Set<WaitingWrite>()
 
   /**
-   * Runs a transaction's callback. If a write is refused, this fails too, because the callback may
-   * not await that write. `isOpen` must be false once the callback has begun a commit or rollback.
+   * Runs a transaction's callback. `isOpen` must be false once the callback has begun a commit or
+   * rollback. Pass the same `owner` to `followEnd`.
    */
   async watch<Result>(
+    owner: object,
     callback: () => Result | PromiseLike<Result>,
     isOpen: () => boolean = () => true,
   ): Promise<Result> {
-    const run: CallbackRun = { outer: this.#openRun, isOpen, refused: null }
-    this.#runningCallbacks += 1
+    let outer = currentRun()
+    while (outer?.isOpen === hasEnded) outer = outer.outer
+    const run: CallbackRun = { outer, writes: this, owner, isOpen }
+    runningCount += 1
     try {
-      const result = await this.#currentRun.run(run, callback)
-      if (run.refused !== null && isOpen()) throw run.refused
-      return result
+      return await runningCallback.run(run, callback)
+    } catch (error) {
+      void this.followEnd(owner, 'rollback')
+      throw error
     } finally {
       run.isOpen = hasEnded
       // Before Node 24, an enabled AsyncLocalStorage slows down every promise of the process.
-      if (--this.#runningCallbacks === 0) this.#currentRun.disable()
+      if (--runningCount === 0) runningCallback.disable()
     }
+  }
+
+  /** Decides on the writes that wait for a transaction. Returns `ending`. */
+  followEnd(
+    owner: object,
+    how: 'commit' | 'rollback',
+    ending?: Promise<void>,
+  ): Promise<void> | undefined {
+    for (const write of this.#waiting) {
+      if (write.owner !== owner) continue
+      const committed = how === 'commit' ? ending?.then(() => true) : undefined
+      write.settle(committed?.catch(() => false) ?? false)
+    }
+    return ending
   }
 
   /** Whether the caller is part of the callback of an open transaction. */
@@ -48,17 +85,32 @@ export class OuterWrites {
     return this.#openRun !== undefined
   }
 
-  /** Throws if the caller, which is about to write, is part of a transaction's callback. */
+  /** Resolves when the caller's transactions have committed. Rejects if they do not do so soon. */
+  async awaitCommit(clock: CallClock, timeoutMs: number = Infinity): Promise<void> {
+    for (let run = this.#openRun; run !== undefined; run = this.#openRun) {
+      const { owner } = run
+      const hasCommitted = await new Promise<boolean>((resolve) => {
+        const settle: WaitingWrite['settle'] = (outcome) => {
+          cancelTimer()
+          this.#waiting.delete(write)
+          resolve(outcome)
+        }
+        const write = { owner, settle }
+        const cancelTimer = clock.after(Math.min(waitMaxMs, timeoutMs / 2), () => settle(false))
+        this.#waiting.add(write)
+      })
+      if (!hasCommitted) throw outerWriteError()
+    }
+  }
+
+  /** Throws if the caller is part of a callback. For a commit, which cannot wait with its lock. */
   check(): void {
-    const run = this.#openRun
-    if (run === undefined) return
-    run.refused = refusal('a write outside the transaction whose callback makes it', advice)
-    throw run.refused
+    if (this.isInCallback) throw outerWriteError()
   }
 
   get #openRun(): CallbackRun | undefined {
-    let run = this.#currentRun.getStore()
-    while (run !== undefined && !run.isOpen()) run = run.outer
+    let run = currentRun()
+    while (run !== undefined && !(run.writes === this && run.isOpen())) run = run.outer
     return run
   }
 }

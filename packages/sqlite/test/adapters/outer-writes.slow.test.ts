@@ -1,7 +1,9 @@
 /** Writes on the outer ORM object during a transaction's callback, and read-only transactions. */
+import { AsyncResource } from 'node:async_hooks'
 import { EventEmitter, once } from 'node:events'
 import { beforeAll, describe, expect, test } from 'vitest'
-import { addSql, balancesOf, ignore, open, unchanged } from '../client/unawaited.ts'
+import type { InteractiveTransaction } from '../../src/index.ts'
+import { addSql, balancesOf, open, openCopy, unchanged } from '../client/unawaited.ts'
 import { loadLibraries, type Untyped } from '../orm-libraries.ts'
 import { allSubjects } from './subjects.ts'
 
@@ -19,12 +21,11 @@ const withCallbacks = Object.entries(allSubjects).filter(
 const textOf = (error: Untyped) => `${error?.message} ${error?.cause?.message}`
 
 describe.each(withCallbacks)('with %s', (_, openSubject) => {
-  test('a write on the outer object, or on db, fails the whole transaction', async () => {
+  test('an awaited write on the outer object, or on db, is refused', async () => {
     const db = open()
     const orm = await openSubject(libraries, db, { holdMs: 1 })
     for (const write of [
       () => orm.all(addSql(1, -30)),
-      () => orm.all(addSql(1, -30)).catch(ignore),
       () => orm.transaction((inner) => inner.all(addSql(1, -30))),
       () => db.run(addSql(1, -30)),
     ]) {
@@ -32,6 +33,36 @@ describe.each(withCallbacks)('with %s', (_, openSubject) => {
       expect(await failed.catch(textOf)).toContain('a write outside the transaction')
       expect(await balancesOf(db)).toEqual(unchanged)
     }
+  })
+
+  test("a write with the callback's context runs after a commit, and only then", async () => {
+    const { db, clock } = openCopy()
+    const orm = await openSubject(libraries, db, {})
+    const writes: Promise<unknown>[] = []
+    const run = (end: () => void) =>
+      orm.transaction(async (tx) => {
+        await tx.all(addSql(2, 30))
+        writes.push(orm.all(addSql(1, 1)).then(() => 'stored', textOf))
+        await clock.sleep(100)
+        end()
+      })
+    await expect(run(() => JSON.parse('declined'))).rejects.toThrow('declined')
+    expect(await writes[0]).toContain('AsyncResource.bind')
+    expect(await balancesOf(db)).toEqual(unchanged)
+    await run(() => {})
+    expect(await writes[1]).toBe('stored')
+    expect(await balancesOf(db)).toEqual([101, 130])
+  })
+
+  test('a refusal that the callback catches does not fail the transaction', async () => {
+    const db = open()
+    const orm = await openSubject(libraries, db, {})
+    const refused = await orm.transaction(async (tx) => {
+      await tx.all(addSql(2, 30))
+      return orm.all(addSql(1, 1)).catch(textOf)
+    })
+    expect(refused).toContain('a write outside the transaction')
+    expect(await balancesOf(db)).toEqual([100, 130])
   })
 
   test('other requests can write meanwhile, and so can work after the callback', async () => {
@@ -54,6 +85,21 @@ describe.each(withCallbacks)('with %s', (_, openSubject) => {
     })
     expect(await balancesOf(db)).toEqual([103, 130])
   })
+})
+
+test('a write is refused if the commit fails, so that a retry does not repeat it', async () => {
+  const db = open()
+  const inAnotherRequest = AsyncResource.bind(() => db.run(addSql(2, 1)))
+  const writes: Promise<unknown>[] = []
+  const callback = async (tx: InteractiveTransaction) => {
+    await tx.get('SELECT balance FROM accounts WHERE id = 2')
+    await tx.run(addSql(1, 10))
+    if (writes.length === 0) await inAnotherRequest()
+    writes.push(db.run(addSql(1, 1)).then(() => 'stored', textOf))
+  }
+  await db.transaction(callback, { holdMs: 1 })
+  expect(await Promise.all(writes)).toEqual([expect.stringContaining('is refused'), 'stored'])
+  expect(await balancesOf(db)).toEqual([111, 101])
 })
 
 test('a callback of Knex can write on the outer object after its own commit', async () => {

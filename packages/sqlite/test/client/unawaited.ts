@@ -8,7 +8,8 @@ const schema = `CREATE TABLE accounts (id INTEGER PRIMARY KEY,
   INSERT INTO accounts (id, balance) VALUES (1, 100), (2, 100)`
 export const unchanged = [100, 100]
 
-export const open = () => new SimulatedCopy({ migrations: [schema] }).db
+export const openCopy = () => new SimulatedCopy({ migrations: [schema] })
+export const open = () => openCopy().db
 export const balancesOf = async (db: Database) =>
   (await db.table('SELECT balance FROM accounts ORDER BY id')).rows.flat()
 export const addSql = (id: number, amount: number) =>

@@ -1,6 +1,12 @@
 /** `queue.work`: runs jobs under a lease, and gets a new lease after each loss, until stopped. */
 import { withSubject } from '../../base/errors.ts'
-import { onAbort, quoted, waitAtMost, withRequestSpans } from '../../library/index.ts'
+import {
+  onAbort,
+  outsideCallbacks,
+  quoted,
+  waitAtMost,
+  withRequestSpans,
+} from '../../library/index.ts'
 import type { Operation } from '../../store/index.ts'
 import { isTemporary, retryMs, withRetry } from '../connection/retry.ts'
 import type { TransactionParts } from '../keys/keyspace.ts'
@@ -54,7 +60,7 @@ export async function work(worker: Worker, stopped: AbortSignal): Promise<void> 
   onAbort(stopped, () => {
     graceEndMs = runtime.now() + rules.graceMs
   })
-  await runShifts(worker, stopped)
+  await outsideCallbacks(() => runShifts(worker, stopped))
   if (callbacks.size === 0) return
   const graceLeftMs = connection.closed.aborted ? 0 : graceEndMs - runtime.now()
   await waitAtMost(runtime, Math.max(graceLeftMs, callbacksTimeoutMs), Promise.all(callbacks))

@@ -77,10 +77,10 @@ export function openDrizzle<Schema extends Record<string, unknown>>(
         tx.transaction = (inner) =>
           callback.nest(inner, () => transaction.nest((nested) => runIn(nested, callback)(inner)))
         const run = () => callback.run(work, withObjectRows(proxy, tx, execute, config))
-        return outer ? run() : session.outerWrites.watch(run, transaction.isOpen)
+        return session.outerWrites.watch(transaction.outermost, run, transaction.isOpen)
       }, options)
   }
-  orm.transaction = (...all) => runIn(new DrizzleTransaction(() => session.begin()))(...all)
+  orm.transaction = (...all) => runIn(newTransaction(session))(...all)
   sessionsByOrm.set(orm, session)
   return Object.assign(orm, { $client: db })
 }
@@ -116,4 +116,18 @@ function withObjectRows<Orm extends Builder>(
     Object.assign(raw().all<Row>(query), { mapResult: rowObjects })
   orm.get = <Row>(query: RawQuery) => Object.assign(raw().get<Row>(query), { mapResult: mapFirst })
   return orm
+}
+
+function newTransaction(session: Session): DrizzleTransaction {
+  const transaction: DrizzleTransaction = new DrizzleTransaction(async () => {
+    const tx = await session.begin()
+    const end = async (how: 'commit' | 'rollback'): Promise<void> =>
+      await session.outerWrites.followEnd(transaction, how, tx[how]())
+    return {
+      table: (sql, params) => tx.table(sql, params),
+      commit: () => end('commit'),
+      rollback: () => end('rollback'),
+    }
+  })
+  return transaction
 }

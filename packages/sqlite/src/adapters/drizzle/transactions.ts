@@ -31,6 +31,10 @@ export class DrizzleTransaction {
     this.#outermost = outermost ?? this
   }
 
+  get outermost(): DrizzleTransaction {
+    return this.#outermost
+  }
+
   readonly isOpen = (): boolean => this.#outermost.#handle !== null
 
   /** Runs a statement, which may be Drizzle's `begin`, `commit` or `rollback`. */

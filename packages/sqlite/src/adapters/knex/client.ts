@@ -224,7 +224,8 @@ function runCallback(
     if (!transactor.isCompleted()) await connection.drain(isNested)
     return result
   }
-  const ended = connection.session.outerWrites.watch(run, () => connection.inTransaction)
+  const { outerWrites } = connection.session
+  const ended = outerWrites.watch(connection, run, () => connection.inTransaction)
   return endsByHand ? void ended.catch((error) => transactor.rollback(error)) : ended
 }
 

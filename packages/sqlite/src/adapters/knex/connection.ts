@@ -174,11 +174,13 @@ export class Connection extends HookConnection {
     this.#earlyLimits = null
     this.isReadOnly = false
     this.#laterSteps += 1
-    if (typeof state !== 'string') {
+    const end = async (): Promise<void> => {
+      if (typeof state === 'string') return
       // A rollback ignores a failed BEGIN, which the first statement has already reported.
       const transaction = await (how === 'commit' ? state : state.catch(() => null))
       await transaction?.[how]()
     }
+    await this.session.outerWrites.followEnd(this, how, end())
     return how === 'commit'
   }
 }

@@ -179,7 +179,7 @@ class Connection implements KyselyConnection {
 
   /** Runs the callback of its transaction, and waits for the statements that it has started. */
   runCallback(callback: () => unknown): Promise<unknown> {
-    return this.#session.outerWrites.watch(async () => {
+    return this.#session.outerWrites.watch(this, async () => {
       const result = await callback()
       await drainStatements(this.#transaction)
       return result
@@ -231,7 +231,7 @@ class Connection implements KyselyConnection {
   /** Commits or rolls back. After a failed commit, the transaction stays until its rollback. */
   async #end(how: 'commit' | 'rollback'): Promise<void> {
     this.#endedTransaction = this.#transaction ?? this.#endedTransaction
-    await this.#endedTransaction?.[how]()
+    await this.#session.outerWrites.followEnd(this, how, this.#endedTransaction?.[how]())
     this.#transaction = null
     this.#isReadOnly = false
   }
