@@ -128,6 +128,19 @@ test.each<[string, (store: MemberStore, time: number | string) => unknown]>([
   for (const time of [60, 3600, 86_400, 432_000, '60000s', '60000ms']) await call(store, time)
 })
 
+test('hours in milliseconds need a unit, and the usual days in seconds do not', async () => {
+  const store = await open()
+  const hours = Array.from({ length: 48 }, (_, at) => (at + 1) * 3_600_000)
+  for (const ttl of [90_000, ...hours]) {
+    await expect(store.put('k', 1, { ttl })).rejects.toThrow(`write '${ttl}ms'`)
+  }
+  for (const days of [30, 90, 100, 180, 365]) {
+    await store.put('k', 1, { ttl: days * 86_400 })
+    const { expiresAt } = (await store.get('k')) ?? {}
+    expect((Number(expiresAt) - Date.now()) / 86_400_000).toBeCloseTo(days)
+  }
+})
+
 test('errors name the setting, the key or the range that is wrong', async () => {
   await expect(open({ quota: 5 } as never)).rejects.toThrow(/openStore.*nearest is quotaBytes$/)
   expect(() => connectStore({ servrs: 'h:1' } as never)).toThrow(/connectStore.*is servers$/)
