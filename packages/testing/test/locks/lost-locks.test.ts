@@ -100,12 +100,26 @@ describe('a lock whose store closes', () => {
     expect(await holder.end).toMatchObject({ code: 'LOCK_LOST', result: 7 })
   })
 
+  test('rejects if its key is deleted while the store waits for it', async () => {
+    const { cluster, ada, bob } = open()
+    const holder = hold(ada, 'job', '60s')
+    await cluster.until(() => holder.lock !== null)
+    const closing = ada.close()
+    await bob.delete({ prefix: 'job/' }, internal)
+    await bob.lock('job', () => {})
+    holder.release(7)
+    expect(await holder.end).toMatchObject({ code: 'LOCK_LOST', result: 7 })
+    await closing
+  })
+
   test('resolves after the close, while its lease cannot have expired', async () => {
-    const { cluster, ada } = open()
+    const { cluster, ada, bob } = open()
     const holder = hold(ada, 'job', '30s')
     await cluster.until(() => holder.lock !== null)
+    const next = hold(bob, 'job')
     await ada.close()
     await cluster.run(10_000)
+    expect(next.lock).toBeNull()
     holder.release(7)
     expect(await holder.end).toBe(7)
   })

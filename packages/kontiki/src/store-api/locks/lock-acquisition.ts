@@ -340,9 +340,10 @@ class LockAttempt {
         if (status === 'fulfilled') return true
       }
       // A closed store aborts the signal, but the lock lasts until its lease expires.
-      if (!lease.isValid)
-        return lease.signal.reason === closed.reason && leases.outlastsClose(lease)
-      // The watch may not have reported a deletion yet, as when the holder blocked the event loop.
+      const lasts =
+        lease.isValid || (lease.signal.reason === closed.reason && leases.outlastsClose(lease))
+      if (!lasts) return false
+      // The watch may not have reported a deletion: it lags, or it has ended with the store.
       return await this.#confirmKeysExist(requestTimeoutMinMs).then(
         () => true,
         (error) => !isLeaseNotFound(error),
