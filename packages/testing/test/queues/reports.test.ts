@@ -41,6 +41,31 @@ test.each([
   expect(cluster.nowMs - stoppedAt - ms).toBeCloseTo(0, -3)
 })
 
+test.each([
+  ['awaits', 20_000],
+  ['does not await', 5000],
+])('a callback that %s the stop of its worker keeps its write', async (how, ms) => {
+  const { cluster, ada, eve, queue } = open()
+  const stop = new AbortController()
+  const shutdown = async (): Promise<void> => {
+    stop.abort()
+    await worker
+  }
+  const onDone = async (): Promise<void> => {
+    const stopped = shutdown()
+    await ada.sleep(5000)
+    await ada.put('done', true)
+    if (how === 'awaits') await stopped
+  }
+  await queue.add(1)
+  const startedAt = cluster.nowMs
+  const worker = ada.queue('q').work(() => {}, { signal: stop.signal, grace: '20s', onDone })
+  await worker
+  expect(cluster.nowMs - startedAt - ms).toBeCloseTo(0, -3)
+  await ada.close()
+  expect(await eve.get('done')).not.toBeNull()
+})
+
 test('a job whose result cannot be stored is done, and has the reason', async () => {
   const { ada, queue } = open()
   const results = [{ paidAt: new Date(0) }, new Response(), undefined, 1]
