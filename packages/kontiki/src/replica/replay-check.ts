@@ -13,15 +13,20 @@ export class ReplayChanged extends LocalFailure {
   override readonly name: string = 'ReplayChanged'
 }
 
+const currentDateCause =
+  'new Date() in a helper or behind a wrapper gives the real time: write new Date(Date.now()), ' +
+  'or use context.dateMs'
+
 /** The usual ways in which a program with unchanged rules computes another state. */
 export const nondeterminism: string =
-  'is not deterministic (a command may use crypto, the environment, or a helper that calls ' +
-  'new Date(), or a query may change the state)'
+  'is not deterministic (a command may use crypto or the environment, or a query may change the ' +
+  `state; ${currentDateCause})`
 
 const remedyAfterStop =
   'the data is intact, so start the previous program, and give the new rule a new command or ' +
-  'version; to serve the changed state instead, set snapshots.acceptChangedReplay to true; in ' +
-  'development, you can also delete the data directory'
+  'version; to serve the changed state instead, set snapshots.acceptChangedReplay to true for ' +
+  'one start, which lasts only if the commands are deterministic by then; in development, you ' +
+  'can also delete the data directory'
 
 const remedyAfterWarning =
   'the next snapshot makes the change final; if it is a mistake, correct the program, or roll it ' +
@@ -94,7 +99,8 @@ export class ReplayCheck {
   #likelyCause({ runtime }: ReplayRecord, changed: readonly MachineDigest[]): string {
     const rule = 'the program has changed the rule of an old command'
     if (changed.length > 0 && changed.every(({ hasReadClock }) => hasReadClock)) {
-      return `a command reads the clock or Math.random(), so replays differ; otherwise ${rule}`
+      const clock = 'a command reads the clock or Math.random(), so replays differ'
+      return `${clock} (${currentDateCause}); otherwise ${rule}`
     }
     const program = `${rule}, or ${nondeterminism}`
     if (runtime === this.runtime) return program

@@ -48,6 +48,7 @@ test.each([
   const compare = (isBinding: boolean) =>
     check.compare({ ...record, ...doubts, isBinding }, 1, digests)
   expect(compare(false)).toMatch(cause)
+  expect(compare(false)).toMatch(/wrapper.*new Date\(Date.now\(\)\).*context.dateMs/)
   expect(() => compare(true)).toThrow(/in development, you can also delete the data directory/)
 })
 

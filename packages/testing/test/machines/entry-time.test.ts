@@ -47,6 +47,15 @@ test('the class Date keeps its identity in a command that does not need the time
   expect(resultOf(find)).toEqual(['date', 'date'])
 })
 
+test("a wrapped command gets the entry's time in the ways that the manual names", () => {
+  type Command = Parameters<typeof resultOf>[0]
+  const wrapped = (command: Command) => resultOf((...given) => command(...given))
+  expect(wrapped(() => +new Date(Date.now()))).toBe(5000)
+  expect(wrapped((_, __, { dateMs }) => +new Date(dateMs))).toBe(5000)
+  const helper = () => +new Date()
+  expect(resultOf(() => [+new Date(), helper()])).toEqual([5000, 5000])
+})
+
 test('a comment that mentions new Date() does not replace the class', () => {
   // The test runner removes the comments of this file's own functions.
   const commandWith = (code: string) => new Function('real', `return () => ${code}`)(Date)
