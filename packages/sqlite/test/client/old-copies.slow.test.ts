@@ -4,6 +4,7 @@ import { KontikiError } from 'kontiki'
 import { beforeAll, expect, test, vi } from 'vitest'
 import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
 import { Database } from '../../src/client/database.ts'
+import { estimateCacheMs } from '../../src/client/estimator.ts'
 import type { OwnCopy, Route } from '../../src/client/route.ts'
 import { decodeEarlyWrite, encodeEarlyWrite } from '../../src/engine/early-write.ts'
 import { SqlError } from '../../src/engine/errors.ts'
@@ -91,9 +92,14 @@ test.each(['malformed', 'too large'])('a %s early write needs no new trial', asy
   expect(trials).toHaveBeenCalledOnce()
 })
 
-test('a brief procedure that throws needs only one trial', async () => {
-  const { db, trials } = await openFollower({ book: { 1: () => expect.fail('sold out') } })
-  for (let i = 0; i < 2; i++) await expect(db.call('book')).rejects.toThrow('sold out')
+test('a brief procedure that has once succeeded needs only one trial when it throws', async () => {
+  const book = (_: unknown, isFree: boolean) => isFree || expect.fail('sold out')
+  const { db, leader, follower, trials, clock } = await openFollower({ book: { 1: book } })
+  await db.call('book', [true])
+  await follower.apply(leader.log.slice(1))
+  clock.ms += estimateCacheMs
+  trials.mockClear()
+  for (let i = 0; i < 2; i++) await expect(db.call('book', [false])).rejects.toThrow('sold out')
   expect(trials).toHaveBeenCalledOnce()
 })
 

@@ -40,3 +40,17 @@ test("a helper may log new Date(), store the entry's time, and compare with Date
   const rows = await cluster.db.all('SELECT n FROM t')
   expect(rows).toEqual([{ n: expect.stringMatching(/^true \d{4}-/) }])
 })
+
+test.each([
+  ['has thrown', ['throw']],
+  ['has passed since a refusal', ['date', 'plain']],
+])('the trial is not skipped after a call that %s', async (_, earlier) => {
+  const add = (tx: Transaction, kind: string): void => {
+    if (kind === 'throw') throw new Error('invalid')
+    tx.run('INSERT INTO t VALUES (?)', [kind === 'date' ? today() : kind])
+  }
+  const database = { migrations: ['CREATE TABLE t (n)'], procedures: { add: { 1: add } } }
+  await using cluster = openCluster(1, { database })
+  for (const kind of earlier) await cluster.db.call('add', [kind]).catch(() => {})
+  await expect(cluster.db.call('add', ['date'])).rejects.toThrow('new Date(Date.now())')
+})
