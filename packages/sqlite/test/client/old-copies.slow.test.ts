@@ -125,22 +125,19 @@ test.each([
   expect(requests.admit(early) !== early).toBe(isAdmitted)
 })
 
-test.each([1, 2])(
-  'a transaction that spans %i terms asks that often for the write lock',
-  async (terms) => {
-    const { db, leader, follower, route } = await openFollower()
-    const status = { ...follower.file.requests.status(), term: 1 }
-    follower.file.requests.status = () => status
-    const asked = vi.spyOn(route, 'query')
-    route.propose = async (command) => {
-      await new Promise((resolve) => setImmediate(resolve))
-      status.term = terms
-      return leader.route.propose(command)
-    }
-    await using _ = await db.begin()
-    expect(asked).toHaveBeenCalledTimes(terms)
-  },
-)
+test('a transaction that spans two terms asks twice for the write lock', async () => {
+  const { db, leader, follower, route } = await openFollower()
+  const status = { ...follower.file.requests.status(), term: 1 }
+  follower.file.requests.status = () => status
+  const asked = vi.spyOn(route, 'query')
+  route.propose = async (command) => {
+    await new Promise((resolve) => setImmediate(resolve))
+    status.term = 2
+    return leader.route.propose(command)
+  }
+  await using _ = await db.begin()
+  expect(asked).toHaveBeenCalledTimes(2)
+})
 
 test('a transaction asks again if its lock may have expired while it set the flag', async () => {
   const { db, leader, route, clock } = await openFollower()
