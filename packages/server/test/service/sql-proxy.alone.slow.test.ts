@@ -6,7 +6,7 @@ import { freePorts, Program, waitFor } from '@kontiki/testing/internal/process'
 import { beforeAll, beforeEach, expect, onTestFinished, test } from 'vitest'
 import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
 import { writeCertificates } from '../../src/certificates/authority.ts'
-import { execute, makeStore, token, withToken } from './sql-servers.ts'
+import { execute, makeStore, send, token, withToken } from './sql-servers.ts'
 
 const configuration = join(import.meta.dirname, '../../../../deploy/haproxy.cfg')
 const names = ['a', 'b', 'c']
@@ -82,7 +82,9 @@ test('a rolling restart under transactions gives no unknown outcome', async () =
     }
   }
   const clients = [1, 2, 3, 4].map(write)
-  onTestFinished(() => void (isOver = true))
+  onTestFinished(() => {
+    isOver = true
+  })
   const progress = (): Promise<boolean> => {
     const wanted = committed.length + 20
     return waitFor('further commits', () => committed.length >= wanted)
@@ -123,7 +125,10 @@ test('a stopping server finishes its requests, and one that is cut off loses the
   await store.running.get(first)?.says(/stopping after/)
   // This is longer than the proxy needs to give up on a closed port.
   await holdLock(2000)
-  expect(await execute(url, 'SELECT 7')).toEqual(['7'])
+  // The stopping server refuses this request, so the proxy has to keep all of it.
+  const args = [{ type: 'text', value: 'x'.repeat(1e6) }]
+  const large = { type: 'execute', stmt: { sql: 'SELECT length(?)', args } }
+  expect(await send(url, large)).toEqual(['1000000'])
   await step(other, baton, 'COMMIT').catch(() => {})
   expect(await waiting).toEqual([])
   await store.running.get(first)?.ended
