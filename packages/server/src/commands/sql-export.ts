@@ -7,7 +7,13 @@ import { mkdirSync, rmSync, statSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join, resolve } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import { cleanCopy, dumpOf, openDriver, replaceDatabase } from '@kontiki/sqlite/internal'
+import {
+  cleanCopy,
+  dumpOf,
+  linkTarget,
+  openDriver,
+  replaceDatabase,
+} from '@kontiki/sqlite/internal'
 import { isOutOfSpace, noSpaceText, sizeText } from 'kontiki/internal/base/space.js'
 import { syncPath } from 'kontiki/internal/disk'
 import { systemReason } from '../cli/errors.ts'
@@ -35,7 +41,8 @@ export async function exportDatabase(
 
 async function saveFile(path: string, source: ExportSource, signal: AbortSignal): Promise<void> {
   await requireReplaceable(path, { name: 'a SQLite database', matches: isSqliteFile })
-  const place = { folder: newPartialPath(resolve(path)), name: path, remedy: '' }
+  const target = linkTarget(path)
+  const place = { folder: newPartialPath(resolve(target)), name: path, remedy: '' }
   await inTemporaryFolder(place, signal, async (run) => {
     const copy = await copyDatabase(source, run)
     const compact = join(run.folder, 'compact')
@@ -43,8 +50,8 @@ async function saveFile(path: string, source: ExportSource, signal: AbortSignal)
     await cleanCopy(copy, compact, signal)
     await syncPath(compact)
     signal.throwIfAborted()
-    replaceDatabase(compact, path)
-    await syncPath(dirname(path))
+    replaceDatabase(compact, target)
+    await syncPath(dirname(target))
   })
   printLines([`${path}: ${sizeText(sizeOf(path))}`])
 }

@@ -12,6 +12,7 @@ import {
 import {
   loadLeadingDump,
   malformed,
+  requotedSchema,
   ShellSession,
   terminated,
   withServerAdvice,
@@ -314,7 +315,8 @@ async function execute(
   const sql = query ? `${query} ${userObjectsFilter}` : statement
   const { columns, rows, changes } = await session.execute(sql, [], settings)
   if (statement === '.schema' && !flags.json) {
-    printSql(rows.map(([text]) => `${terminated(String(text))}\n`).join(''))
+    const definitions = requotedSchema(rows.map(([text]) => String(text)))
+    printSql(definitions.map((text) => `${terminated(text)}\n`).join(''))
     return
   }
   let lines: string[]

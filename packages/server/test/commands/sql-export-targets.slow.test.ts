@@ -1,5 +1,5 @@
 /** What `db.backup` and the shell's `.backup` do with existing files, and with imported ones. */
-import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { readdirSync, readFileSync, readlinkSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { defineDatabase } from '@kontiki/sqlite'
 import { cleanCopy, dumpOf, openDriver } from '@kontiki/sqlite/internal'
@@ -62,6 +62,19 @@ test.each(['db.backup', '.backup'])('%s replaces only a database that is idle', 
   expect(() => idle.exec("UPDATE t SET v = 'late'")).toThrow('readonly')
   expect(openFile(path).prepare('SELECT v FROM t').all()).toEqual([['new']])
   expect(readdirSync(pathOf()).sort()).toEqual(['app.sqlite', 'data'])
+
+  const reader = openFile(path)
+  reader.exec('BEGIN; SELECT * FROM t')
+  await expect(save(path)).rejects.toThrow('a program is using it')
+  reader.exec("UPDATE t SET v = 'edited'; COMMIT")
+
+  for (const target of ['app.sqlite', 'missing.sqlite']) {
+    const link = pathOf(`link-to-${target}`)
+    symlinkSync(target, link)
+    await save(link)
+    expect(readlinkSync(link)).toBe(target)
+    expect(openFile(pathOf(target)).prepare('SELECT v FROM t').all()).toEqual([['new']])
+  }
 })
 
 test('a migration does not run again after an export is loaded', async () => {
@@ -99,7 +112,8 @@ test('imported strings in double quotes are exported in single quotes', async ()
   await db.import(pathOf('plain.db'))
   await expect(db.backup(pathOf('own.db'))).rejects.toThrow('run `.backup FILE`')
   await shell(['.backup new.db'])
-  for (const [i, script] of ['.import new.db', await shell(['.dump'])].entries()) {
+  const schema = `${await shell(['.schema'])}INSERT INTO t VALUES ('old');`
+  for (const [i, script] of ['.import new.db', await shell(['.dump']), schema].entries()) {
     const next = await open(`new-${i}`)
     await next.shell([], script)
     await next.db.run("INSERT INTO t VALUES ('new')")

@@ -15,6 +15,24 @@ export function requotedDefinitions(file: Driver): Map<string, string> {
   return new Map(changed.map(({ name, created }) => [name, created]))
 }
 
+/** Returns a schema with its strings in single quotes. That takes a driver, or nothing changes. */
+export function requotedSchema(definitions: readonly string[]): readonly string[] {
+  let scratch: Driver
+  try {
+    scratch = openDriver(':memory:')
+  } catch (error) {
+    if ((error as { code?: unknown }).code === 'NO_DRIVER') return definitions
+    throw error
+  }
+  try {
+    return definitions.map((sql) =>
+      /^CREATE (TABLE|(UNIQUE )?INDEX) /.test(sql) ? create(scratch, sql).created : sql,
+    )
+  } finally {
+    scratch.close()
+  }
+}
+
 /** Throws if a definition fails even with single quotes, as for an unknown collation. */
 export function requireExportable(file: Driver): void {
   const failed = createAll(file).find(({ problem }) => problem !== null)

@@ -1,8 +1,22 @@
 /** Gives an exported database its final name, without destroying or corrupting another file. */
-import { existsSync, renameSync, statSync } from 'node:fs'
+import { existsSync, readlinkSync, realpathSync, renameSync, statSync } from 'node:fs'
+import { dirname, resolve } from 'node:path'
 import { isWindows, retryWhileInUse } from 'kontiki/internal/disk'
 import { type Driver, type DriverName, openDriver } from './driver.ts'
 import { codeOf, refusal, type SqlError } from './errors.ts'
+
+/** Follows a symbolic link, which a rename would replace. Its target need not exist. */
+export function linkTarget(path: string): string {
+  let target: string
+  try {
+    target = readlinkSync(path)
+  } catch {
+    return path
+  }
+  // This throws for a cycle of links.
+  statSync(path, { throwIfNoEntry: false })
+  return linkTarget(resolve(realpathSync(dirname(path)), target))
+}
 
 /**
  * Renames `copy` to `path`. Throws if `path` is anything but an empty file or an idle database.
@@ -30,8 +44,8 @@ export function replaceDatabase(copy: string, path: string, driver?: DriverName)
 }
 
 /**
- * Takes the write lock, and ends the WAL mode, which SQLite refuses while another connection uses
- * it. Outside that mode, SQLite lets no connection write to a file that has been replaced.
+ * Locks out readers and writers, and ends the WAL mode, which SQLite refuses while another
+ * connection uses it. Outside that mode, a connection to the old file cannot change the new one.
  */
 function openLocked(path: string, driver?: DriverName): Driver {
   let file: Driver | undefined
@@ -39,7 +53,7 @@ function openLocked(path: string, driver?: DriverName): Driver {
     file = openDriver(path, driver)
     const isOfMember = "SELECT 1 FROM sqlite_schema WHERE name = '_kontiki_results'"
     if (file.prepare(isOfMember).get()) throw refused(path, "it is a member's own database")
-    file.exec('PRAGMA journal_mode = MEMORY; BEGIN IMMEDIATE')
+    file.exec('PRAGMA journal_mode = MEMORY; BEGIN EXCLUSIVE')
     return file
   } catch (error) {
     file?.close()

@@ -8,6 +8,7 @@ import { machinesFolder } from 'kontiki/internal/library'
 import { latestIndex, type Route, startDeadline } from '../client/route.ts'
 import type { DriverName } from '../engine/driver.ts'
 import { refusal } from '../engine/errors.ts'
+import { linkTarget } from '../engine/replace-file.ts'
 import { currentFileNumber, sizeOf } from './file-facts.ts'
 import { HelperPool, helperProcesses } from './helper-pool.ts'
 import { withSystemCode } from './job-queue.ts'
@@ -22,12 +23,13 @@ export async function writeBackup(
   signal: AbortSignal | undefined,
   check = (): void => {},
 ): Promise<void> {
-  const partial = `${path}.${crypto.randomUUID()}.part`
+  const target = linkTarget(path)
+  const partial = `${target}.${crypto.randomUUID()}.part`
   try {
     await helpers.run(['backup', partial], signal)
     check()
-    await helpers.run(['placeBackup', partial, path], signal)
-    await syncPath(dirname(path))
+    await helpers.run(['placeBackup', partial, target], signal)
+    await syncPath(dirname(target))
   } catch (error) {
     if (!isOutOfSpace(withSystemCode(error))) throw error
     const message = noSpaceText(path, 'the backup', sizeOf(source))
