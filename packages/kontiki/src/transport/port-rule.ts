@@ -85,7 +85,7 @@ loopback.addAddress('::1', 'ipv6')
 
 /** Whether only this host can reach an address. Of all names, only `localhost` counts. */
 export function isLoopback(host: string): boolean {
-  return host === 'localhost' || loopback.check(host, isIPv6(host) ? 'ipv6' : 'ipv4')
+  return /^localhost$/i.test(host) || loopback.check(host, isIPv6(host) ? 'ipv6' : 'ipv4')
 }
 
 function placeOf(address: HostAndPort | null): string {

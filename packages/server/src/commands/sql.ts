@@ -35,6 +35,7 @@ import {
 import { complain, reasonFor } from '../cli/errors.ts'
 import { printLines, printSql, tableLines } from '../cli/output.ts'
 import { Interrupted } from '../cli/signals.ts'
+import { readSwitchFromEnv } from '../cli/switches.ts'
 import { viewOf } from '../diagnosis/cluster-view.ts'
 import { summarizeMachines } from '../diagnosis/machines.ts'
 import { statementTimeoutMs } from '../service/libsql-port.ts'
@@ -75,6 +76,10 @@ const commands =
   'the commands are .tables, .schema, .compare, .backup FILE, .dump, .import FILE and .quit'
 
 export function sqlCommand(): Command {
+  const insecure = new Option(
+    '--insecure',
+    'with --listen: accept a weak token, and other hosts without TLS (env: KONTIKI_INSECURE)',
+  )
   return new Command('sql')
     .description(
       'Runs SQL in a replicated SQLite database: that of the argument, of standard input, or of ' +
@@ -94,10 +99,11 @@ export function sqlCommand(): Command {
     .option('--extended-codes', "with --listen: report SQLite's extended error codes")
     .option('--cert-file <file>', 'with --listen: use TLS, with the certificate in this PEM file')
     .option('--key-file <file>', 'the private key of --cert-file')
-    .option('--insecure', 'with --listen: accept a weak token, and other hosts without TLS')
+    .addOption(insecure)
     .action(async (sql: string | undefined, given: SqlFlags, command: Command) => {
       const { listen } = given
       checkListenFlags(sql, given, command)
+      if (listen) readSwitchFromEnv(command, insecure)
       if (given.fromBackup !== undefined) return await exportFromBackup(sql, given, command)
       const flags = { ...given, machine: given.machine ?? (await findOnlyDatabase(given)) }
       // A port outlives deploys, which can change all addresses, so it repeats the look-up.

@@ -24,9 +24,10 @@ export function checkServerPorts(settings: ServeSettings, native: string): void 
     checkPort(clusterPort(address, tls), clusterFlags, insecure)
   }
   if (page !== undefined) {
-    // The console generates a token of its own.
-    const port = { ...clusterPort(hostAndPort(page, 0) as HostAndPort, tls), hasCredential: true }
-    checkPort(port, clusterFlags, insecure)
+    // The console generates a token of its own. With `--auto-tls`, an impostor could intercept it.
+    const port = clusterPort(hostAndPort(page, 0) as HostAndPort, tls)
+    const lacksTls = !port.hasCredential
+    checkPort({ ...port, hasCredential: true, lacksTls }, clusterFlags, insecure)
   }
   if (sqlListen !== undefined && sqlTokens !== undefined) {
     const { sqlCertFile: certFile } = settings
@@ -46,11 +47,12 @@ export interface SqlPortFlags {
  * Throws unless a port for libSQL's clients may open. Such a port always has a token, and needs TLS
  * only if the cluster has it.
  */
-export function checkSqlPort(flags: SqlPortFlags, { weaknesses }: Tokens, certFlag: string): void {
+export function checkSqlPort(flags: SqlPortFlags, { weak }: Tokens, certFlag: string): void {
   const lacksTls = flags.clusterHasTls && flags.certFile === undefined
+  const weaknesses = weak === null ? [] : [`it ${weak.reason}`]
   checkPort(
     { address: flags.listen, hasCredential: true, weaknesses, lacksTls },
-    { credential: tokenVariable, tls: certFlag, insecure: '--insecure' },
+    { credential: weak?.variable ?? tokenVariable, tls: certFlag, insecure: '--insecure' },
     flags.insecure,
   )
 }

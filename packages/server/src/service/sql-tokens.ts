@@ -12,8 +12,8 @@ const remedy = 'create one with: openssl rand -hex 32'
 
 export interface Tokens {
   readonly accepted: readonly string[]
-  /** A description of each token that is easy to guess. It does not contain the token. */
-  readonly weaknesses: readonly string[]
+  /** The first token that is easy to guess; null if none is. The reason does not contain it. */
+  readonly weak: { readonly variable: string; readonly reason: string } | null
 }
 
 /** Returns the value of a variable without the quotes and the line break that tools leave in it. */
@@ -28,7 +28,7 @@ export function isToken(text: string): boolean {
 /** Reads the variables that are set. Throws if one has a value that no header can carry. */
 export function readTokens(): Tokens {
   const accepted: string[] = []
-  const weaknesses: string[] = []
+  let weak: Tokens['weak'] = null
   for (const variable of [tokenVariable, secondTokenVariable]) {
     const token = tokenIn(variable)
     if (token === '') continue
@@ -38,11 +38,10 @@ export function readTokens(): Tokens {
     // A client that reads the same file of variables may send the quotes too.
     const withQuotes = process.env[variable]?.trim() ?? ''
     accepted.push(...new Set([token, withQuotes].filter(isToken)))
-    const weakness = weaknessOf(token)
-    if (weakness === null) continue
-    weaknesses.push(`${variable === tokenVariable ? 'it' : variable} ${weakness}`)
+    const reason = weaknessOf(token)
+    if (reason !== null) weak ??= { variable, reason }
   }
-  return { accepted, weaknesses }
+  return { accepted, weak }
 }
 
 /** Any host that reaches the port can cause a refusal, so they are reported at this interval. */

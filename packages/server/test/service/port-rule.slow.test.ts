@@ -198,3 +198,22 @@ test.each(chosen)('$name at $host with $kind credential, insecure: $insecure', a
   await expect(opening).rejects.not.toThrow(credentials.weak)
   expect(existsSync(dataDir)).toBe(false)
 })
+
+test('--auto-tls does not protect the console beyond loopback', async () => {
+  const start = { host: '', credential: undefined, insecure: false, dataDir: path('auto-tls') }
+  const open = (host: string) => serve(start, secret, ['--auto-tls', `--page=${host}:0`], /showing/)
+  await expect(open('0.0.0.0')).rejects.toThrow(`${secret} or --tls must be set`)
+  await open('127.0.0.1')
+})
+
+test('localhost is loopback in any case of letters', async () => {
+  const store = await openStore({ ...listed, servers: 'a=LOCALHOST:0', dataDir: path('capitals') })
+  await store.close()
+})
+
+test('kontiki sql --listen reads KONTIKI_INSECURE', async () => {
+  const args = ['sql', '--listen=0', `--servers=${db.server.address}`]
+  const open = (value: string) => run(args, { [token]: 'weak', KONTIKI_INSECURE: value }, /url: /)
+  await expect(open('false')).rejects.toThrow(weakToken)
+  await open('true')
+})

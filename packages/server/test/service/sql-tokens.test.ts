@@ -1,5 +1,6 @@
 /** The variables with the tokens of libSQL's clients, and the reports of wrong tokens. */
 import { expect, onTestFinished, test, vi } from 'vitest'
+import { checkSqlPort } from '../../src/service/port-checks.ts'
 import { RefusedTokens, readTokens } from '../../src/service/sql-tokens.ts'
 import { token } from './sql-servers.ts'
 
@@ -18,7 +19,7 @@ test.each([
   [`"${token}"`, '""', [token, `"${token}"`]],
   [other, `${token}\n`, [other, token]],
 ])('the variables %j and %j give the tokens %j', (first, second, accepted) => {
-  expect(tokensOf(first, second)).toEqual({ accepted, weaknesses: [] })
+  expect(tokensOf(first, second)).toEqual({ accepted, weak: null })
 })
 
 test.each([
@@ -28,10 +29,12 @@ test.each([
   ['$'.concat('{THE_TOKEN_OF_THE_DATABASE_IN_PRODUCTION}'), 'not expanded'],
   ['ab'.repeat(20), 'a simple pattern'],
 ])('the token %j is weak, and its description does not show it', (weak, finding) => {
-  const { accepted, weaknesses } = tokensOf(token, weak)
-  expect(accepted).toEqual([token, weak])
-  expect(weaknesses).toEqual([expect.stringMatching(`KONTIKI_SECOND_AUTH_TOKEN .*${finding}`)])
-  expect(weaknesses.join()).not.toContain(weak)
+  const tokens = tokensOf(token, weak)
+  expect(tokens.accepted).toEqual([token, weak])
+  const flags = { listen: { host: '127.0.0.1', port: 0 }, clusterHasTls: false }
+  const open = (): void => checkSqlPort(flags, tokens, '--cert-file')
+  expect(open).toThrow(new RegExp(`^KONTIKI_SECOND_AUTH_TOKEN is easy to guess: .*${finding}`))
+  expect(tokens.weak?.reason).not.toContain(weak)
 })
 
 test('a token that no header can carry is refused', () => {
