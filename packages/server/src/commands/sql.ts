@@ -18,10 +18,11 @@ import {
   withServerAdvice,
 } from '@kontiki/sqlite/internal'
 import { Command, Option } from 'commander'
-import { connectStore, KontikiError, type OperationSettings } from 'kontiki'
+import { type ClientSettings, connectStore, KontikiError, type OperationSettings } from 'kontiki'
 import { printable } from 'kontiki/internal/base/printable.js'
 import { isBytes } from 'kontiki/internal/base/realms.js'
 import { userPath } from 'kontiki/internal/disk'
+import { StoreClient } from 'kontiki/internal/store-api'
 import {
   accessSettings,
   addressList,
@@ -39,10 +40,10 @@ import { readSwitchFromEnv } from '../cli/switches.ts'
 import { viewOf } from '../diagnosis/cluster-view.ts'
 import { summarizeMachines } from '../diagnosis/machines.ts'
 import { statementTimeoutMs } from '../service/libsql-port.ts'
-import { isAccessControlOff } from './access.ts'
 import { exportDatabase } from './sql-export.ts'
 import { parseExport } from './sql-export-request.ts'
 import { type ListenFlags, serveLibsql } from './sql-listen.ts'
+import { requireAccessControl, unrestricted, whileRestricted } from './sql-restriction.ts'
 import { checkSpaces, readScript, StatementSplitter } from './sql-script.ts'
 import { clientsFor } from './status.ts'
 
@@ -108,11 +109,15 @@ export function sqlCommand(): Command {
       const flags = { ...given, machine: given.machine ?? (await findOnlyDatabase(given)) }
       // A port outlives deploys, which can change all addresses, so it repeats the look-up.
       const isDiscovered = !given.dataDir && command.getOptionValueSource('servers') === undefined
-      const [db, connection] = connect(flags, listen && isDiscovered ? given.discover : undefined)
+      const settings = connectionSettings(
+        flags,
+        listen && isDiscovered ? given.discover : undefined,
+      )
+      const [db, connection] = connect(settings, flags.machine)
       const isPrompt = sql === undefined && process.stdin.isTTY
       const shell = { db, session: new ShellSession(db), flags }
       try {
-        if (listen) await serveIfReachable(shell, { ...flags, listen })
+        if (listen) await serveIfReachable(shell, { ...flags, listen }, settings)
         else await (isPrompt ? runPrompt(shell) : runScript(shell, sql))
       } finally {
         await shell.session.execute('ROLLBACK')
@@ -162,12 +167,25 @@ function checkListenFlags(sql: string | undefined, flags: SqlFlags, command: Com
 }
 
 /** Runs a query first, so that wrong flags fail here and not in each client. */
-async function serveIfReachable({ db, flags }: Shell, listenFlags: ListenFlags): Promise<void> {
+async function serveIfReachable(
+  { db, flags }: Shell,
+  listenFlags: ListenFlags,
+  settings: ClientSettings,
+): Promise<void> {
   await db.get('SELECT 1').catch((error: unknown) => {
     throw new Error(problemOf(error, flags))
   })
-  if (flags.user !== undefined) await requireRestriction(flags)
-  await serveLibsql(db, { ...listenFlags, clusterHasTls: await hasTls(flags) })
+  const portFlags = { ...listenFlags, clusterHasTls: await hasTls(flags) }
+  if (flags.user === undefined) return await serveLibsql(db, portFlags)
+  if (flags.dataDir !== undefined) throw unrestricted('use --servers in place of --data-dir')
+  if (flags.machine === undefined) throw unrestricted('only a database in a store has users')
+  const store = new StoreClient(settings)
+  try {
+    await requireAccessControl(store)
+    await serveLibsql(db, portFlags, (handler) => whileRestricted(handler, store))
+  } finally {
+    await store.close()
+  }
 }
 
 /** Whether the cluster has TLS. The connection to the member of `--data-dir` does not show that. */
@@ -176,17 +194,6 @@ async function hasTls(flags: SqlFlags): Promise<boolean> {
   const client = clientsFor(flags)(addressList(flags.servers))
   const reports = await client.status().finally(() => client.close())
   return reports.some(({ status }) => status === null || status.certificateExpiresAt !== undefined)
-}
-
-/** Throws unless `--user` limits what a port can do. Otherwise its clients have all rights. */
-async function requireRestriction(flags: SqlFlags): Promise<void> {
-  const refusal = (reason: string): Error =>
-    new Error(`--user cannot restrict this port: ${reason}`)
-  if (flags.dataDir !== undefined) throw refusal('use --servers in place of --data-dir')
-  if (flags.machine === undefined) throw refusal('only a database in a store has users')
-  if (await isAccessControlOff(flags)) {
-    throw refusal('access control is off; run kontiki access enable')
-  }
 }
 
 /** Returns the name of the store's only database, from the first server that answers. */
@@ -206,10 +213,16 @@ async function findOnlyDatabase(flags: SqlFlags): Promise<string | undefined> {
   return names[0] ?? undefined
 }
 
-function connect(flags: SqlFlags, discover?: string): [Database, { close(): Promise<void> }] {
-  const { servers, timeout: timeoutMs, machine } = flags
+function connectionSettings(flags: SqlFlags, discover?: string): ClientSettings {
+  const { servers, timeout: timeoutMs } = flags
   const location = discover === undefined ? { servers: addressList(servers) } : { discover }
-  const settings = { ...location, ...accessSettings(flags), timeoutMs }
+  return { ...location, ...accessSettings(flags), timeoutMs }
+}
+
+function connect(
+  settings: ClientSettings,
+  machine?: string,
+): [Database, { close(): Promise<void> }] {
   if (machine === undefined) {
     const db = connectDatabase(settings)
     return [db, db]

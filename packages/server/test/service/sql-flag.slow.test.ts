@@ -165,6 +165,12 @@ test('users and roles restrict the shell, but not the token', async () => {
   const dumpAs = (user: string) => store.run(['sql', '--user', user, '.dump'], '', passwords)
   expect(await dumpAs('guest')).toMatchObject({ status: 1, stdout: '' })
   expect((await dumpAs('root')).stdout).toContain('VALUES(7)')
+
+  await store.run(['access', 'disable', '--user', 'root'], '', passwords)
+  await expect(execute(readOnly, 'DELETE FROM t')).rejects.toThrow('access control is off')
+  await store.run(['access', 'enable'])
+  expect(await execute(readOnly, 'SELECT * FROM t')).toEqual(['7'])
+  await expect(execute(readOnly, 'DELETE FROM t')).rejects.toThrow(/permission/)
 })
 
 test('a stopping server answers its running requests', async () => {
