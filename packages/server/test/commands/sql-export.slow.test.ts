@@ -9,11 +9,12 @@ import { openStore } from 'kontiki'
 import { beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
 import { SmallDisk } from '../../../../test/harness/small-disk.ts'
+import { execute } from '../../../../test/harness/sql-requests.ts'
 import { contentOf, sampleSql } from '../../../../test/harness/sqlite-sample.ts'
 import { sharedSystem } from '../../../kontiki/src/disk/durable-names.ts'
 import { kontikiPath } from '../../src/cli/errors.ts'
 import { exportDatabase } from '../../src/commands/sql-export.ts'
-import { execute, makeStore, startWithSql } from '../service/sql-servers.ts'
+import { makeStore, startWithSql } from '../service/sql-servers.ts'
 
 beforeAll(async () => void (await provideDriver()), 900_000)
 

@@ -3,12 +3,11 @@ import { freePorts, waitFor } from '@kontiki/testing/internal/process'
 import { beforeAll, expect, test } from 'vitest'
 import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
 import { startNameServer } from '../../../../test/harness/name-server.ts'
+import { execute, send } from '../../../../test/harness/sql-requests.ts'
 import {
-  execute,
   get,
   makeStore,
   type SqlServer,
-  send,
   startThree,
   startWithSql,
   withToken,

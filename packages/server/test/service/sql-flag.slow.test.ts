@@ -7,16 +7,8 @@ import { text } from 'node:stream/consumers'
 import { freePorts, waitFor } from '@kontiki/testing/internal/process'
 import { beforeAll, expect, test } from 'vitest'
 import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
-import {
-  execute,
-  get,
-  makeStore,
-  send,
-  startWithSql,
-  token,
-  urlOf,
-  withToken,
-} from './sql-servers.ts'
+import { execute, send, token, urlOf } from '../../../../test/harness/sql-requests.ts'
+import { get, makeStore, startWithSql, withToken } from './sql-servers.ts'
 
 beforeAll(async () => void (await provideDriver()), 900_000)
 

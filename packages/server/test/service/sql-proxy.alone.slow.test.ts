@@ -5,8 +5,9 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { freePorts, Program, waitFor } from '@kontiki/testing/internal/process'
 import { beforeAll, beforeEach, expect, onTestFinished, test } from 'vitest'
 import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { execute, send, token } from '../../../../test/harness/sql-requests.ts'
 import { writeCertificates } from '../../src/certificates/authority.ts'
-import { execute, makeStore, send, token, withToken } from './sql-servers.ts'
+import { makeStore, withToken } from './sql-servers.ts'
 
 const configuration = join(import.meta.dirname, '../../../../deploy/haproxy.cfg')
 const names = ['a', 'b', 'c']

@@ -8,8 +8,9 @@ import type { TLSSocket } from 'node:tls'
 import { freePorts, waitFor } from '@kontiki/testing/internal/process'
 import { beforeAll, expect, test } from 'vitest'
 import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { execute, token, urlOf } from '../../../../test/harness/sql-requests.ts'
 import type { Store } from '../store.ts'
-import { execute, get, makeStore, startWithSql, token, urlOf, withToken } from './sql-servers.ts'
+import { get, makeStore, startWithSql, withToken } from './sql-servers.ts'
 
 beforeAll(async () => void (await provideDriver()), 900_000)
 

@@ -1,8 +1,8 @@
 /** The variables with the tokens of libSQL's clients, and the reports of wrong tokens. */
 import { expect, onTestFinished, test, vi } from 'vitest'
+import { token } from '../../../../test/harness/sql-requests.ts'
 import { checkSqlPort } from '../../src/service/port-checks.ts'
 import { RefusedTokens, readTokens } from '../../src/service/sql-tokens.ts'
-import { token } from './sql-servers.ts'
 
 const other = 'Zq3,vX8+kP1/mW6=tB9;rD4:hN7!cJ2_yG5'
 
