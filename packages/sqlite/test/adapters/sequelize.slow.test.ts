@@ -107,6 +107,40 @@ test('an insert gives each instance its own id, or none', async () => {
   })
 })
 
+test('an upsert gives an instance the key of the row that it has updated', async () => {
+  const id = { type: Sequelize.UUID, primaryKey: true, defaultValue: Sequelize.UUIDV4 }
+  const { sequelize, User } = defineBlog(open(new Copy().db).sequelize, { id })
+  await sequelize.sync()
+  const updating = { updateOnDuplicate: ['isAdmin'] }
+  const users = [await User.create({ name: 'a' })]
+  for (const name of 'ab') users.push((await User.upsert({ name }))[0])
+  users.push(...(await User.bulkCreate([{ name: 'c' }, { name: 'a' }], updating)))
+  for (const { name, id } of users) expect(id).toBe((await User.findOne({ where: { name } })).id)
+  const withoutHooks = (more = {}) =>
+    User.bulkCreate([{ name: 'a' }], { ...updating, hooks: false, ...more })
+  await expect(withoutHooks()).rejects.toThrow('returning: false')
+  await withoutHooks({ returning: false })
+})
+
+test('an insert that can ignore a parent stores no child without one', async () => {
+  const { User, Post, names } = await openBlog()
+  const options = { include: [Post], ignoreDuplicates: true }
+  const user = (name: string, more = {}) => ({ name, notes: [{ title: name }], ...more })
+  await User.create({ name: 'a' })
+  for (const write of [
+    () => User.bulkCreate([{ name: 'a' }, user('b')], options),
+    () => User.bulkCreate([{ name: 'a' }, user('b')], { ...options, hooks: false }),
+    () => User.create(user('a'), options),
+  ])
+    await expect(write()).rejects.toThrow('ignoreDuplicates with include')
+  expect(await names()).toEqual(['a'])
+  await User.bulkCreate([user('a', { id: 1 }), user('b', { id: 5 })], options)
+  const updating = { include: [Post], updateOnDuplicate: ['isAdmin'] }
+  await User.bulkCreate([user('b', { id: 9 }), user('c', { id: 7 })], updating)
+  const posts = await Post.findAll({ order: ['id'] })
+  expect(posts.map((post: Untyped) => post.personId)).toEqual([1, 5, 5, 7])
+})
+
 test('the query interface inserts without a model', async () => {
   const { sequelize, names } = await openBlog()
   const queries = sequelize.getQueryInterface()

@@ -7,7 +7,7 @@ import { checkDatabase, openSession, type Session } from '../../session/session.
 import { MigrationScope } from '../migration-scope.ts'
 import { sqlite3 } from '../native-drivers.ts'
 import { type SequelizeConnection, SequelizeConnections } from './connection.ts'
-import { type Dialect, reportOwnIds } from './inserted-ids.ts'
+import { type Dialect, type Hooks, reportOwnIds } from './inserted-ids.ts'
 
 interface SequelizeClass {
   readonly version?: unknown
@@ -24,7 +24,8 @@ interface Sequelize {
   readonly connectionManager: object
   readonly queryInterface: object
   readonly dialect: Dialect
-  addHook(type: 'afterDefine', hook: (model: { readonly sequelize: Sequelize }) => void): void
+  readonly addHook: Hooks['addHook'] &
+    ((type: 'afterDefine', hook: (model: { readonly sequelize: Sequelize }) => void) => void)
 }
 
 interface Transaction {
@@ -196,7 +197,7 @@ class SequelizeAdapter {
     drainAfterCallbacks(sequelize)
     nameSavepoints(sequelize)
     guardCommitHooks(sequelize)
-    reportOwnIds(sequelize.dialect)
+    reportOwnIds(sequelize)
     runCommentedSql(sequelize)
     const prepareRebuild = (transaction: Transaction | null | undefined) =>
       (transaction?.connection ?? connections.forCall()).prepareRebuild().catch((error) => {
