@@ -78,7 +78,8 @@ export class ReplacedTables {
     for (const { parent, child, from, count } of this.#cascaded) {
       const replaced = this.#namesOf(parent).find((name) => this.#countRows(name, []) > 0)
       if (replaced === undefined || this.#countRows(child, from) >= count) continue
-      return replacementError(replaced, `would delete or change rows of ${child} by a cascade`)
+      const problem = `would delete or change rows of ${child} by a cascade`
+      return replacementError(replaced, problem, replaced !== parent)
     }
     for (const { reference, sample } of this.#kept) {
       if (this.#compare(reference, sample) !== 'other') continue
@@ -153,10 +154,15 @@ function storedName(sql: string, { start, end }: Token): string {
   return /['"`]/.test(quote) ? written.slice(1, -1).replaceAll(quote + quote, quote) : written
 }
 
-function replacementError(table: string, problem: string): SqlError {
+export const renamedFirstAdvice: string =
+  'children follow a renamed table, so create the new table under another name, copy the rows, ' +
+  'drop the old table, and only then rename the new one'
+
+function replacementError(table: string, problem: string, wasRenamed = false): SqlError {
   const text = `the replacement of the table ${table} violates a foreign key: it ${problem}`
   const advice =
-    'to keep those rows, begin the transaction or migration with PRAGMA foreign_keys = OFF. ' +
+    'to keep those rows, use a transaction or migration, not a batch or procedure, and begin it ' +
+    `with PRAGMA foreign_keys = OFF${wasRenamed ? `; ${renamedFirstAdvice}` : ''}. ` +
     'Otherwise delete them before DROP TABLE'
   return new SqlError('SQLITE_CONSTRAINT_FOREIGNKEY', `${text}. Nothing was changed; ${advice}`)
 }

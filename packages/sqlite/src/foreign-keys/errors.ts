@@ -1,5 +1,6 @@
 /** The refusals of statements whose effect depends on `PRAGMA foreign_keys`. */
-import { SqlError, withKind } from '../engine/errors.ts'
+import { kindOf, SqlError, withKind } from '../engine/errors.ts'
+import { renamedFirstAdvice } from '../engine/replaced-tables.ts'
 
 export const unknownSettingAdvice: string =
   'a PRAGMA foreign_keys of another connection may be meant for it. To keep the child rows, send ' +
@@ -18,4 +19,12 @@ export function lostCascadeError(code: string, problem: string): SqlError {
 export function unknownSettingError(): SqlError {
   const problem = 'nothing was changed, because a statement affects the rows of a foreign key'
   return new SqlError('SQLITE_CONSTRAINT_FOREIGNKEY', `${problem}, and ${unknownSettingAdvice}`)
+}
+
+const dropsRenamedTable = /\brename\s+to\s+\W?(\w+)\b.*\bdrop\s+table\s+(if\s+exists\s+)?\W?\1\b/is
+
+/** Adds the remedy to the error of a rebuild that has begun by renaming the old table. */
+export function addRebuildAdvice(error: unknown, statements: readonly string[]): void {
+  if (!(error instanceof SqlError) || kindOf(error) !== 'brokenKey') return
+  if (dropsRenamedTable.test(statements.join(';'))) error.message += `; ${renamedFirstAdvice}`
 }

@@ -87,6 +87,24 @@ describe.each(['batch', 'transaction'])('with foreign keys on, a %s', (way) => {
   })
 })
 
+test('the remedies of a refused rebuild work', async () => {
+  const { copy, owners } = open('reserved')
+  const inBatch = (all: string[]) => copy.db.batch(all.map((sql) => ({ sql })))
+  const inTransaction = (all: string[]) =>
+    copy.db.transaction(async (tx) => {
+      for (const sql of all) await tx.exec(sql)
+    })
+  const reorder = 'only then rename the new one'
+  await expect(inBatch(rebuild)).rejects.toThrow(/not a batch.* = OFF\. /)
+  await expect(inBatch(renameFirst)).rejects.toThrow(reorder)
+  await expect(inTransaction([off, ...renameFirst])).rejects.toThrow(reorder)
+  await expect(inTransaction([off, ...rebuild, removeBob])).rejects.toThrow(/key of notes$/)
+  const migrations = [family, [off, ...renameFirst].join(';')]
+  await expect(new SimulatedCopy({ migrations }).db.ready()).rejects.toThrow(reorder)
+  await inTransaction([off, ...rebuild])
+  expect(await owners()).toEqual(['Bob'])
+})
+
 test('a rebuild that a savepoint has undone is no fault', async () => {
   const { copy, owners } = open('reserved')
   await copy.db.transaction(async (tx) => {
