@@ -2,6 +2,8 @@
  * Records whether and how a program uses the promise of a transaction's statement. Only the
  * promise's prototype is a proxy, because Node's tracing channels accept only a native promise.
  */
+import { isRead } from '../engine/sql-text.ts'
+import { summarizeSql } from './sql-summary.ts'
 
 const inheritsFromPromise: object = Object.create(Promise.prototype)
 
@@ -30,23 +32,33 @@ export class StatementUse implements ProxyHandler<object> {
   /** The number of statements up to this one. */
   readonly #startedAt: number
   readonly #countStatements: () => number
-  readonly #isQuery: () => boolean
+  readonly #method: string
+  readonly #sql: unknown
 
-  constructor(promise: object, countStatements: () => number, isQuery: () => boolean) {
+  constructor(promise: object, countStatements: () => number, method: string, sql: unknown) {
     this.#startedAt = countStatements()
     this.#countStatements = countStatements
-    this.#isQuery = isQuery
+    this.#method = method
+    this.#sql = sql
     const get = (): void => this.#noteRead(enumerated)
     Object.defineProperty(promise, enumerated, { get, enumerable: true })
     Object.setPrototypeOf(promise, new Proxy(inheritsFromPromise, this))
+  }
+
+  /** Describes the statement for an error, without the values in its text. */
+  get name(): string {
+    const place = `statement ${this.#startedAt}`
+    if (typeof this.#sql !== 'string') return place
+    const { text, summary } = summarizeSql(this.#sql)
+    return `${place} (${text !== null && text.length <= 200 ? text : summary})`
   }
 
   /** Whether the program may have treated the promise as if it were the result. */
   get mayBeMistaken(): boolean {
     const recognizedAt = this.#recognizedAt
     if (recognizedAt === null) {
-      const isRead = [...(this.#readKeys?.keys() ?? [])].some((key) => !usualProbes.has(key))
-      return isRead || this.#readsOfResult().length > 0 || this.#mayBeTested
+      const wasRead = [...(this.#readKeys?.keys() ?? [])].some((key) => !usualProbes.has(key))
+      return wasRead || this.#readsOfResult().length > 0 || this.#mayBeTested
     }
     if (this.#isOnlyReturned)
       return (
@@ -62,7 +74,7 @@ export class StatementUse implements ProxyHandler<object> {
   get #mayBeTested(): boolean {
     if (this.settled === null || 'error' in this.settled) return false
     const { value } = this.settled
-    return (value !== undefined && value !== Object(value)) || this.#isQuery()
+    return (value !== undefined && value !== Object(value)) || isQuery(this.#method, this.#sql)
   }
 
   #readsOfResult(): [key: PropertyKey, readAt: number][] {
@@ -100,4 +112,10 @@ export class StatementUse implements ProxyHandler<object> {
       this.#isOnlyReturned ||= this.isAwaited
     })
   }
+}
+
+/** Whether a call is made for its result. The rows of a write are often left unused. */
+function isQuery(method: string, sql: unknown): boolean {
+  if (method === 'get') return true
+  return /^(all|values|table)$/.test(method) && typeof sql === 'string' && isRead(sql)
 }

@@ -6,11 +6,10 @@
 import { type CallClock, sleep } from 'kontiki/internal/library'
 import { refusal, type SqlError } from '../engine/errors.ts'
 import type { Runtime } from '../engine/runtime.ts'
-import { isRead } from '../engine/sql-text.ts'
 import { type Settled, StatementUse } from './statement-use.ts'
 import { UnhandledErrors } from './unhandled-errors.ts'
 
-const advice = 'statements are asynchronous, so make the callback async, and await each of them'
+const advice = 'statements are asynchronous, so await each of them, also one that you return'
 
 /** The most statements in a row that a transaction awaits after its callback has ended. */
 const lateStatementsMax = 10_000
@@ -58,7 +57,7 @@ export class UnawaitedStatements {
     )
     this.#startedCount += 1
     this.#runningCount += 1
-    const use = new StatementUse(promise, this.#count, () => isQuery(method, sql))
+    const use = new StatementUse(promise, this.#count, method, sql)
     this.#statements.add(use)
     return promise
   }
@@ -107,7 +106,7 @@ export class UnawaitedStatements {
     }
     for (const use of this.#statements) {
       if (use.mayBeMistaken)
-        throw unawaitedError("may have taken a statement's promise for its result")
+        throw unawaitedError(`may have taken the promise of ${use.name} for its result`)
     }
     for (const { isAwaited, settled } of this.#statements) {
       if (!isAwaited && settled !== null && 'error' in settled) throw settled.error
@@ -153,10 +152,4 @@ function nextTurn(clock: CallClock & Partial<Pick<Runtime, 'soon'>>): Promise<vo
 
 export function unawaitedError(problem: string): SqlError {
   return refusal('the commit', `the transaction ${problem}, so nothing was changed; ${advice}`)
-}
-
-/** Whether a call is made for its result. The rows of a write are often left unused. */
-function isQuery(method: string, sql: unknown): boolean {
-  if (method === 'get') return true
-  return /^(all|values|table)$/.test(method) && typeof sql === 'string' && isRead(sql)
 }

@@ -181,6 +181,20 @@ describe.each(Object.entries(runners))('in %s', (_name, run) => {
     expect(await balancesOf(db)).toEqual(unchanged)
   })
 
+  test('the error names the query, and its remedy works', async () => {
+    const db = open()
+    const program =
+      (awaits: boolean): Program =>
+      async ({ add, find }) => {
+        const before = find(2)
+        await add(2, 30)
+        return awaits ? await before : before
+      }
+    await expect(run(db, program(false))).rejects.toThrow(/statement 1 \(select .*accounts.*\?\)/i)
+    await run(db, program(true))
+    expect(await balancesOf(db)).toEqual([100, 130])
+  })
+
   test('a callback that binds a promise changes nothing', async () => {
     const db = open()
     const binding = run(db, ({ add, find, set }) => void [add(1, 1), set(2, { note: find(1) })])
