@@ -2,9 +2,9 @@
 import type { OperationSettings } from 'kontiki'
 import type { Database } from '../client/database.ts'
 import type { OpenTransaction } from '../client/transaction.ts'
+import { needsEarlierInsert } from '../engine/counters.ts'
 import { refusal, SqlError } from '../engine/errors.ts'
 import { parseForeignKeys } from '../engine/pragma.ts'
-import { tokensOf } from '../engine/sql-text.ts'
 import type { Params, Table } from '../engine/values.ts'
 import {
   alreadyOpenError,
@@ -45,10 +45,4 @@ export class ShellSession {
     } else if (control === 'commit') throw new SqlError('SQLITE_ERROR', 'no transaction is open')
     return noResult
   }
-}
-
-function needsEarlierInsert(sql: string): boolean {
-  if (!/last_insert_rowid/i.test(sql)) return false
-  const words = tokensOf(sql).map(({ text }) => text)
-  return words[0] !== 'create' && words.includes('last_insert_rowid')
 }

@@ -107,6 +107,19 @@ test('last_insert_rowid() is refused only where a check of rowids would change i
   expect(links).toEqual([['10,11,10,10,10,10,10']])
 })
 
+test('a write of its own cannot use the rowid of an earlier one', async () => {
+  const copy = new SimulatedCopy({ migrations: ['CREATE TABLE t (id INTEGER PRIMARY KEY, link)'] })
+  const { db } = copy
+  await db.run("INSERT INTO t VALUES (41, 'last_insert_rowid()')")
+  const child = 'INSERT INTO t (link) VALUES (last_insert_rowid())'
+  for (const sql of [child, 'UPDATE t SET id = id, link = LAST_INSERT_ROWID()'])
+    await expect(db.run(sql)).rejects.toThrow("pass the insert's lastInsertRowid")
+  await db.run('INSERT INTO t VALUES (50, NULL), (51, last_insert_rowid())')
+  await db.run('INSERT INTO t VALUES (60, NULL) RETURNING last_insert_rowid()')
+  await db.batch([{ sql: 'INSERT INTO t VALUES (70, NULL)' }, { sql: child }])
+  expect(await copy.rows('SELECT link FROM t WHERE id IN (42, 51, 71)')).toEqual([[50], [70]])
+})
+
 test('before the sixth revision, a transaction warns of the rowid beside FTS4', async () => {
   const warnings = collectWarnings()
   const copy = new SimulatedCopy({ migrations: tables })
