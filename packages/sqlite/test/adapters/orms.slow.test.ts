@@ -186,6 +186,22 @@ test('Prisma stores each type, has its error codes, and runs transactions', asyn
   ])
 })
 
+test.each([
+  ['born', "('Ada', '1970-01-01 00:00:01', 1000)"],
+  ['seen', "('Ada', 1000, '1970-01-01 00:00:01')"],
+])('Prisma refuses only range filters on a column with the other format: %s', async (odd, row) => {
+  const rows = `ALTER TABLE User ADD seen DATETIME;
+    INSERT INTO User (name, born, seen) VALUES ${row}`
+  const { db } = new Copy({ migrations: [prismaSchema, rows] })
+  const adapter = prismaAdapter(db, { timestampFormat: 'unixepoch-ms' })
+  const { user } = new libraries.PrismaClient({ adapter })
+  await user.create({ data: { name: 'Eve', born: new Date(3000) } })
+  await user.update({ where: { name: 'Eve' }, data: { born: new Date(4000) } })
+  const purged = user.deleteMany({ where: { born: { lte: new Date(2000) } } })
+  if (odd === 'born') await expect(purged).rejects.toThrow('some stored dates are strings')
+  else expect(await purged).toEqual({ count: 1 })
+})
+
 test('Prisma divides decimals, and has settings for dates and raw queries', async () => {
   const old = "INSERT INTO User (name, born, isAdmin, price) VALUES ('Ada', 2000, 1, 5)"
   const copy = new Copy({ migrations: [prismaSchema, old] })

@@ -64,7 +64,8 @@ test.each([
   ['iso8601', 'numbers', "timestampFormat: 'unixepoch-ms'"],
   ['unixepoch-ms', 'strings', "timestampFormat: 'iso8601'"],
   ['unixepoch-ms', 'numbers', 1],
-  ['unixepoch-ms', 'mixed', 1],
+  ['unixepoch-ms', 'mixed', 'convert them to the format unixepoch-ms'],
+  ['iso8601', 'mixed', 'convert them to the format iso8601'],
 ] as const)('Prisma with the format %s and stored %s', async (timestampFormat, table, outcome) => {
   const [past, future] = [2020, 2100].map((year) => new Date(Date.UTC(year, 0)))
   const tables = {
@@ -77,7 +78,8 @@ test.each([
     `INSERT INTO ${name} VALUES (NULL), ${rows}`,
   ])
   const adapter = await prismaAdapter(new Copy({ migrations }).db, { timestampFormat }).connect()
-  const sql = `DELETE FROM \`main\`.\`${table.toUpperCase()}\` WHERE at < ?`
+  const name = `\`main\`.\`${table.toUpperCase()}\``
+  const sql = `DELETE FROM ${name} WHERE ${name}.\`at\` < ?`
   const query = { sql, args: ['2030-01-01T00:00:00.000Z'], argTypes: [{ scalarType: 'datetime' }] }
   const transaction = await adapter.startTransaction()
   for (const target of [transaction, adapter]) {
@@ -87,13 +89,15 @@ test.each([
   }
 })
 
-test("Prisma's first transaction does not wait for one request per table", async () => {
+test("Prisma's first transaction does not wait for the formats of the dates", async () => {
   const tables = Array.from({ length: 120 }, (_, i) => `CREATE TABLE t${i} (at DATETIME)`)
   const { db } = new Copy({ migrations: [`${tables.join(';')}; INSERT INTO t110 VALUES (5)`] })
-  const adapter = await prismaAdapter(db).connect()
   const reads = vi.spyOn(db, 'table')
-  await (await adapter.startTransaction()).rollback()
+  const adapter = await prismaAdapter(db).connect()
   expect(reads.mock.calls.length).toBeLessThan(10)
+  reads.mockClear()
+  await (await adapter.startTransaction()).rollback()
+  expect(reads).not.toHaveBeenCalled()
   const purge = (table: string) =>
     adapter.executeRaw({
       sql: `DELETE FROM ${table} WHERE at < ?`,
@@ -103,6 +107,19 @@ test("Prisma's first transaction does not wait for one request per table", async
   await expect(purge('t110')).rejects.toThrow('its stored dates are numbers')
   expect(await purge('t10')).toBe(0)
 })
+
+test.each(['arrive', 'can be read'])(
+  'Prisma finds dates that %s after it connects',
+  async (how) => {
+    const { db } = new Copy({ migrations: ['CREATE TABLE t (at DATETIME)'] })
+    if (how === 'can be read') vi.spyOn(db, 'table').mockRejectedValueOnce(new Error('no leader'))
+    const adapter = await prismaAdapter(db).connect()
+    await db.run('INSERT INTO t VALUES (5)')
+    const argTypes = [{ scalarType: 'datetime' }]
+    const purge = { sql: 'DELETE FROM t WHERE at < ?', args: ['2030-01-01'], argTypes }
+    await expect(adapter.executeRaw(purge)).rejects.toThrow('its stored dates are numbers')
+  },
+)
 
 test("the JSON of Prisma's error names the fields of a failed constraint", async () => {
   const { db } = new Copy({ migrations: ['CREATE TABLE users (email UNIQUE)'] })

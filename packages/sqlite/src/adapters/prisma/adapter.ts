@@ -85,10 +85,10 @@ export function prismaAdapter(db: Database, settings: PrismaAdapterSettings = {}
   const executeScript = async (script: string): Promise<void> => {
     await session.tables(statementsOf(script).map((sql) => ({ sql }))).catch(throwForPrisma)
   }
-  const connect = async () => ({
-    ...queryable(runAlone),
-    ...{ startTransaction, executeScript, dispose: async () => {} },
-  })
+  const connect = async () => {
+    await dates.preload()
+    return { ...queryable(runAlone), startTransaction, executeScript, dispose: async () => {} }
+  }
   return { ...adapterInfo, connect }
 }
 

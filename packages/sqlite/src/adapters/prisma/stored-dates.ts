@@ -13,17 +13,23 @@ type Format = PrismaAdapterSettings['timestampFormat']
 /** Only the first rows of a table are read, so that a large table does not delay the start. */
 const sampledRowsMax = 10_000
 
-/** Prisma gives a transaction two seconds to begin, which is too short for a request per table. */
+/** A request per table would delay the first call. */
 const tablesPerRead = 25
 
 const dateColumnsQuery = `SELECT t.name, c.name FROM sqlite_schema t, pragma_table_info(t.name) c
   WHERE t.type = 'table' AND t.rootpage > 0 AND upper(c.type) = 'DATETIME'`
+
+/** Matches the table and the column of each range filter, as Prisma writes it. */
+const rangeFilters = /`[^`]+`\.`[^`]+`(?= [<>]=? \?)/g
 
 export class StoredDates {
   readonly #read: (sql: string) => Promise<Table>
   readonly #format: Format
   /** The names of the tables with the other format, in lower case. */
   readonly #refusedTables = new Set<string>()
+  /** The columns with the other format in tables with both, as `rangeFilters` matches them. */
+  readonly #refusedColumns = new Set<string>()
+  #hasDates = false
   #loading: Promise<void> | null = null
 
   constructor(read: (sql: string) => Promise<Table>, format: Format) {
@@ -40,13 +46,28 @@ export class StoredDates {
     return this.#loading
   }
 
+  /** Loads before Prisma starts to count the two seconds in which a transaction must begin. */
+  async preload(): Promise<void> {
+    // The first call repeats a failed read, and reports its error.
+    await this.load().catch(() => {})
+    // A program can connect before it imports its data.
+    if (!this.#hasDates) this.#loading = null
+  }
+
   check({ sql, argTypes }: PrismaQuery): void {
-    if (this.#refusedTables.size === 0) return
+    if (this.#refusedTables.size + this.#refusedColumns.size === 0) return
     if (!argTypes.some(({ scalarType }) => scalarType === 'datetime')) return
-    const table = tokensOf(sql).find(({ name }) => this.#refusedTables.has(name))?.name
-    if (table === undefined) return
     const [found, format] =
       this.#format === 'unixepoch-ms' ? ['strings', 'iso8601'] : ['numbers', 'unixepoch-ms']
+    const column = sql
+      .match(rangeFilters)
+      ?.find((one) => this.#refusedColumns.has(one.toLowerCase()))
+    if (column !== undefined) {
+      const remedy = `convert them to the format ${this.#format}, and restart`
+      throw refusal(`a range filter on ${column}`, `some stored dates are ${found}; ${remedy}`)
+    }
+    const table = tokensOf(sql).find(({ name }) => this.#refusedTables.has(name))?.name
+    if (table === undefined) return
     const remedy = `pass timestampFormat: '${format}' to prismaAdapter, or convert them and restart`
     throw refusal(`a date for the table ${table}`, `its stored dates are ${found}; ${remedy}`)
   }
@@ -55,27 +76,39 @@ export class StoredDates {
     const columnsByTable = new Map<string, string[]>()
     for (const [table, column] of (await this.#read(dateColumnsQuery)).rows) {
       const earlier = columnsByTable.get(String(table)) ?? []
-      columnsByTable.set(String(table), [...earlier, quotedName(column)])
+      columnsByTable.set(String(table), [...earlier, String(column)])
     }
     const tables = [...columnsByTable.keys()]
     const queries = [...columnsByTable].map(([table, columns], i) => typesQuery(i, table, columns))
     while (queries.length > 0) {
       const { rows } = await this.#read(queries.splice(0, tablesPerRead).join(' UNION ALL '))
-      for (const [position, hasNumbers, hasStrings] of rows) {
-        const [hasOwn, hasOther] =
-          this.#format === 'unixepoch-ms' ? [hasNumbers, hasStrings] : [hasStrings, hasNumbers]
-        // A table can have both formats, as after a default of SQL. Then the setting decides.
-        if (hasOther && (!hasOwn || this.#format === undefined))
-          this.#refusedTables.add(String(tables[Number(position)]).toLowerCase())
+      for (const [position, numbers, strings] of rows) {
+        const table = String(tables[Number(position)])
+        const flagged = (flags: unknown): string[] =>
+          columnsByTable.get(table)?.filter((_, i) => String(flags)[i] === '1') ?? []
+        const [own, other] =
+          this.#format === 'unixepoch-ms' ? [numbers, strings] : [strings, numbers]
+        this.#record(table, flagged(own), flagged(other))
       }
+    }
+  }
+
+  /** Takes the columns that have dates of the adapter's format, and of the other one. */
+  #record(table: string, withOwn: readonly string[], withOther: readonly string[]): void {
+    this.#hasDates ||= withOwn.length + withOther.length > 0
+    // A table can have both formats, as after a default of SQL. Then the setting decides.
+    const isDecided = withOwn.length > 0 && this.#format !== undefined
+    for (const column of withOther) {
+      if (isDecided) this.#refusedColumns.add(`\`${table}\`.\`${column}\``.toLowerCase())
+      else this.#refusedTables.add(table.toLowerCase())
     }
   }
 }
 
-/** Selects `position`, whether the columns have numbers, and whether they have strings. */
+/** Selects `position`, and two texts with a 1 for each column that has numbers, or strings. */
 function typesQuery(position: number, table: string, columns: readonly string[]): string {
-  const types = columns.map((one) => `typeof(${one})`)
-  const flags = `'integer' IN (${types}) AS is_number, 'text' IN (${types}) AS is_string`
-  const sample = `SELECT ${flags} FROM ${quotedName(table)} LIMIT ${sampledRowsMax}`
-  return `SELECT ${position}, max(is_number), max(is_string) FROM (${sample})`
+  const names = columns.map((one) => quotedName(one))
+  const flags = (type: string) => names.map((one) => `max(typeof(${one}) = '${type}')`).join(' || ')
+  const sample = `SELECT ${names} FROM ${quotedName(table)} LIMIT ${sampledRowsMax}`
+  return `SELECT ${position}, ${flags('integer')}, ${flags('text')} FROM (${sample})`
 }

@@ -9,7 +9,8 @@ import { type AdapterSettings, bind, columnNames } from '../../session/binding.t
 export interface PrismaAdapterSettings extends AdapterSettings {
   /**
    * How dates are stored. A file from Prisma 6 or earlier needs `unixepoch-ms`. A date is refused
-   * for a table whose first 10,000 rows have the other format. Default: `iso8601`.
+   * for a table whose first 10,000 rows have the other format. If they have both, setting this
+   * allows all but the range filters on the affected columns. Default: `iso8601`.
    */
   readonly timestampFormat?: 'iso8601' | 'unixepoch-ms' | undefined
 }
