@@ -94,7 +94,7 @@ export function recordSuccess(connection: Connection, sql: string): void {
   if (own && verb === 'savepoint') own.writesBefore ??= counts.writeCount
   if (own && verb === 'rollback')
     own.undoneCount = counts.writeCount - (own.writesBefore ?? 0) - own.writeCount
-  if (controlWords.test(verb) || isRead(sql)) return
+  if (!writesRows(sql)) return
   counts.writeCount += 1
   for (let nested = running.getStore(); nested !== undefined; nested = nested.caller) {
     if (counts.open.has(nested)) nested.writeCount += 1
@@ -106,7 +106,11 @@ export function recordFailure(sql: string): void {
   if (nested !== undefined && firstWordOf(sql) === 'rollback') nested.hasFailedRollback = true
 }
 
-function overlapError(): Error {
+export function writesRows(sql: string): boolean {
+  return !controlWords.test(firstWordOf(sql)) && !isRead(sql)
+}
+
+export function overlapError(): Error {
   const problem = 'the rollback of a nested transaction may have undone concurrent writes'
   return refusal('the commit', `${problem}; await each nested transaction before you go on`)
 }

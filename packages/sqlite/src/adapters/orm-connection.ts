@@ -12,6 +12,7 @@ import {
   transactionControl,
 } from '../session/session.ts'
 import { answerTuning } from '../session/tuning.ts'
+import { LateWrites } from './late-writes.ts'
 import type { MigrationScope, OrmTransaction } from './migration-scope.ts'
 import { drainNested } from './nested-callbacks.ts'
 import { recordFailure, recordSuccess } from './nested-rollbacks.ts'
@@ -32,6 +33,7 @@ export class OrmConnection {
   #hasSentCommit = false
   #commitError: Error | null = null
   #lastStatement: Promise<unknown> = Promise.resolve()
+  #lateWrites: LateWrites | undefined
 
   constructor(session: Session, migrations: MigrationScope, settings: ConnectionSettings = {}) {
     this.#session = session
@@ -52,6 +54,7 @@ export class OrmConnection {
     const tuned = answerTuning(sql)
     if (tuned !== null) return tuned
     const transaction = this.#transaction ? await this.#transaction : this.#migrations.current
+    this.#lateWrites?.check(sql)
     const setting = parseForeignKeys(sql)
     // SQLite ignores this pragma in a transaction, but the ORM does not take a migration for one.
     if (setting !== null && transaction && !this.inTransaction) {
@@ -95,8 +98,19 @@ export class OrmConnection {
       await this.drain(isNested)
       return result
     }
+    return this.watch(run)
+  }
+
+  /** Calls `callback` at once. Its writes on the outer object must wait for the commit. */
+  watch(callback: () => unknown): Promise<unknown> {
     const isOpen = (): boolean => this.inTransaction && !this.#hasSentCommit
-    return this.#session.outerWrites.watch(this, run, isOpen)
+    return this.#session.outerWrites.watch(this, callback, isOpen)
+  }
+
+  /** Runs a nested callback. If it fails, its later writes are refused. */
+  watchNested(callback: () => unknown): Promise<unknown> {
+    this.#lateWrites ??= new LateWrites()
+    return this.#lateWrites.watch(callback)
   }
 
   /** Waits for the statements of its transaction that the program has not awaited. */
@@ -116,6 +130,7 @@ export class OrmConnection {
     this.#hasSentCommit = true
     await this.#session.outerWrites.followEnd(this, 'commit', (await this.#transaction).commit())
     this.#transaction = null
+    this.#lateWrites?.clear()
   }
 
   async rollback(): Promise<void> {
@@ -124,6 +139,7 @@ export class OrmConnection {
     await this.#session.outerWrites.followEnd(this, 'rollback', transaction.rollback())
     await this.#settings.afterRollback?.()
     this.#transaction = null
+    this.#lateWrites?.clear()
   }
 
   /** Discards the transaction, but stays in it: all statements fail until the ORM's rollback. */

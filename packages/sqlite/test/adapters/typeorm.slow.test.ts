@@ -1,4 +1,5 @@
 /** TypeORM 0.3 and 1 on a database: values, transactions, schema changes and errors. */
+import { EventEmitter, once } from 'node:events'
 import { beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { type AdapterSettings, type Database, typeormDataSource } from '../../src/index.ts'
 import { Copy } from '../copy.ts'
@@ -201,6 +202,55 @@ describe.each([
     await expect(failing).rejects.toBe(failure)
     await other
     expect(await namesIn(source)).toEqual(['outer', 'other'])
+  })
+
+  test("a subscriber's write on the data source fails the save", async () => {
+    const source = await openBlog()
+    const subscriber = {
+      afterInsert: ({ entity, manager }: Untyped) => {
+        if (entity.name === 'wrong') return source.manager.insert('user', { name: 'survivor' })
+        if (entity.name === 'right') return manager.save('user', { name: 'audit' })
+        return source.manager.count('user')
+      },
+    }
+    source.subscribers.push(subscriber)
+    const wrong = source.manager.save('user', { name: 'wrong' })
+    await expect(wrong).rejects.toThrow('a write outside the transaction')
+    expect(await namesIn(source)).toEqual([])
+    await source.manager.save('user', { name: 'right' })
+    // An insert has no transaction.
+    await source.manager.insert('user', { name: 'wrong' })
+    expect(await namesIn(source)).toEqual(['right', 'audit', 'wrong', 'survivor'])
+  })
+
+  test('a subscriber that throws stops the save at its entity', async () => {
+    const source = await openBlog()
+    const beforeInsert = vi.fn(() => {
+      throw failure
+    })
+    source.subscribers.push({ beforeInsert })
+    await expect(source.manager.save('user', [{ name: 'a' }, { name: 'b' }])).rejects.toBe(failure)
+    expect(beforeInsert).toHaveBeenCalledOnce()
+  })
+
+  test.each([
+    ['failed', ['outer']],
+    ['succeeded', ['late', 'outer']],
+  ])('work that outlives a nested callback that has %s stores %j', async (end, names) => {
+    const source = await openBlog()
+    await source.transaction(async (manager: Untyped) => {
+      const events = new EventEmitter()
+      let late: Promise<unknown> | undefined
+      const nested = manager.transaction(async (own: Untyped) => {
+        late = once(events, 'ended').then(() => own.insert('user', { name: 'late' }))
+        if (end === 'failed') throw failure
+      })
+      await nested.catch(() => {})
+      events.emit('ended')
+      await late?.catch((error) => expect(error).toMatchObject({ code: 'REFUSED' }))
+      await manager.transaction((own: Untyped) => own.insert('user', { name: 'outer' }))
+    })
+    expect(await namesIn(source)).toEqual(names)
   })
 
   test('work that continues after the rollback changes nothing', async () => {

@@ -12,6 +12,7 @@ import { runNested } from '../nested-rollbacks.ts'
 import { OrmConnection } from '../orm-connection.ts'
 import { hasReturnedIds, linkResult, type Metadata, withReturnedIds } from './inserted-ids.ts'
 import { TransactionLevels } from './nesting.ts'
+import { watchSubscribers } from './subscribers.ts'
 
 /** The exports of `typeorm` that the runners use. */
 export interface RunnerClasses {
@@ -45,6 +46,7 @@ export type RunnerClass = new (driver: object) => TypeormRunner
 export interface RunnerSource {
   readonly isInitialized: boolean
   readonly entityMetadatas: readonly Metadata[]
+  readonly subscribers: readonly unknown[]
   readonly options: { readonly maxQueryExecutionTime?: number }
   readonly logger: Record<
     'logQuery' | 'logQueryError' | 'logQuerySlow',
@@ -85,10 +87,12 @@ export function runnerClass(Base: RunnerClass, context: RunnerContext): RunnerCl
     }
 
     runCallback(callback: () => unknown): unknown {
-      return this.transactionDepth > 1 ? callback() : this.#connection.runCallback(callback)
+      if (this.transactionDepth > 1) return this.#connection.watchNested(callback)
+      return this.#connection.runCallback(callback)
     }
 
     override startTransaction(isolationLevel?: string): Promise<void> {
+      watchSubscribers(this.broadcaster, context.dataSource, this.#connection)
       return this.#levels.start(() => super.startTransaction(isolationLevel))
     }
 
@@ -112,10 +116,8 @@ export function runnerClass(Base: RunnerClass, context: RunnerContext): RunnerCl
 
     override async recreateTable(...tables: unknown[]): Promise<void> {
       if (this.sqlMemoryMode) return await super.recreateTable(...tables)
-      const rebuild = async () => {
-        await this.#connection.prepareRebuild()
-        await super.recreateTable(...tables)
-      }
+      const rebuild = () =>
+        this.#connection.prepareRebuild().then(() => super.recreateTable(...tables))
       await (this.#connection.inTransaction ? rebuild() : migrations.run(rebuild))
     }
 
