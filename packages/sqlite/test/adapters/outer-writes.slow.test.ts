@@ -102,6 +102,23 @@ test('a write is refused if the commit fails, so that a retry does not repeat it
   expect(await balancesOf(db)).toEqual([111, 101])
 })
 
+test('a callback of Knex that returns no promise lasts until it ends its transaction', async () => {
+  const db = open()
+  const { orm } = allSubjects.Knex(libraries, db, { holdMs: 1 })
+  const writeOutside = async () => await orm.raw(addSql(1, -30))
+  const failed = orm.transaction((trx: Untyped) => {
+    trx.raw(addSql(2, 30)).then(writeOutside).then(trx.commit, trx.rollback)
+  })
+  await expect(failed).rejects.toThrow('a write outside the transaction')
+  expect(await balancesOf(db)).toEqual(unchanged)
+  let later: Promise<unknown> | undefined
+  await orm.transaction((trx: Untyped) => {
+    later = trx.raw(addSql(2, 30)).then(trx.commit).then(writeOutside)
+  })
+  await later
+  expect(await balancesOf(db)).toEqual([70, 130])
+})
+
 test('a callback of Knex can write on the outer object after its own commit', async () => {
   const db = open()
   const { orm } = allSubjects.Knex(libraries, db)

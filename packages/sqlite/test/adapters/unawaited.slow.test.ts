@@ -154,7 +154,9 @@ test('Sequelize refuses the commit if a rollback has undone a concurrent write',
   expect(await balancesOf(db)).toEqual([107, 100])
 })
 
-describe.each(['Sequelize', 'TypeORM 1'] as const)('a nested rollback of %s', (name) => {
+const withNestedChecks = ['Drizzle', 'Knex', 'Sequelize', 'TypeORM 1'] as const
+
+describe.each(withNestedChecks)('a nested rollback of %s', (name) => {
   const fail = () => Promise.reject(new Error('on purpose'))
 
   async function transact(work: (tx: Subject) => Promise<unknown>) {
@@ -162,7 +164,7 @@ describe.each(['Sequelize', 'TypeORM 1'] as const)('a nested rollback of %s', (n
     const orm = await allSubjects[name](libraries, db, {})
     const isRefused = await orm.transaction(work).then(
       () => false,
-      ({ message }) => message.includes('await each nested transaction'),
+      ({ message, cause }) => `${message} ${cause}`.includes('await each nested transaction'),
     )
     return [isRefused, ...(await balancesOf(db))]
   }
@@ -184,6 +186,34 @@ describe.each(['Sequelize', 'TypeORM 1'] as const)('a nested rollback of %s', (n
     expect(outcome).toEqual([false, 101, 100])
   })
 
+  test('undoes the writes of its callback on the outer object, beside a query', async () => {
+    const outcome = await transact(async (tx) => {
+      const events = new EventEmitter()
+      const query = once(events, 'written').then(() => tx.all('SELECT 1'))
+      const nested = tx.transaction(async () => {
+        await tx.all(addSql(2, 1))
+        events.emit('written')
+        await query.then(fail)
+      })
+      await nested.catch(() => tx.all(addSql(1, 1)))
+    })
+    expect(outcome).toEqual([false, 101, 100])
+  })
+
+  // Drizzle and Knex run nested transactions one after the other.
+  if (name === 'Drizzle' || name === 'Knex') {
+    test('undoes a write that a shared queue has sent to its own object', async () => {
+      const outcome = await transact(async (tx) => {
+        const queue = new EventEmitter()
+        const write = once(queue, 'task').then(([own]) => own.all(addSql(2, 1)))
+        const nested = tx.transaction((own) => (queue.emit('task', own) ? write.then(fail) : write))
+        await nested.catch(() => tx.all(addSql(1, 1)))
+      })
+      expect(outcome).toEqual([false, 101, 100])
+    })
+    return
+  }
+
   test('never silently undoes an overlapping transaction', async () => {
     const outcome = await transact(async (tx) => {
       const events = new EventEmitter()
@@ -199,6 +229,17 @@ describe.each(['Sequelize', 'TypeORM 1'] as const)('a nested rollback of %s', (n
     })
     expect(outcome).toEqual(name === 'Sequelize' ? [false, 101, 100] : [true, ...unchanged])
   })
+})
+
+test('a savepoint of Knex without a callback can undo any write since its start', async () => {
+  const db = open()
+  await allSubjects.Knex(libraries, db).transaction(async (tx) => {
+    await tx.all(addSql(1, 1))
+    const nested = await tx.orm.transaction()
+    await tx.all(addSql(2, 1))
+    await nested.rollback()
+  })
+  expect(await balancesOf(db)).toEqual([101, 100])
 })
 
 test('concurrent nested transactions of Sequelize commit only the right writes', async () => {

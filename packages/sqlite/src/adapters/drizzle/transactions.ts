@@ -8,8 +8,11 @@ import { refusal } from '../../engine/errors.ts'
 import { parseForeignKeys } from '../../engine/pragma.ts'
 import type { Params, Table } from '../../engine/values.ts'
 import { alreadyOpenError, noResult, transactionControl } from '../../session/session.ts'
+import { type Savepoints, UndoneWrites } from '../undone-writes.ts'
 
-type TransactionHandle = Pick<OpenTransaction, 'table' | 'commit' | 'rollback'>
+interface TransactionHandle extends Pick<OpenTransaction, 'commit' | 'rollback'> {
+  table(sql: string, params?: Params, own?: Savepoints): Promise<Table>
+}
 
 /** The nested transaction whose callback is running. */
 const runningTransaction = new AsyncLocalStorage<DrizzleTransaction>()
@@ -17,7 +20,10 @@ const runningTransaction = new AsyncLocalStorage<DrizzleTransaction>()
 export class DrizzleTransaction {
   readonly #begin: () => Promise<TransactionHandle>
   readonly #outermost: DrizzleTransaction
+  readonly #undoneWrites = new UndoneWrites()
   #handle: TransactionHandle | null = null
+  /** Its own savepoint, and those around it. */
+  #savepoints: Savepoints = []
   /** Resolves when the nested transactions have ended. Savepoints cannot overlap. */
   #nestedEnded: Promise<unknown> = Promise.resolve()
   #savepointCount = 0
@@ -38,7 +44,11 @@ export class DrizzleTransaction {
   readonly isOpen = (): boolean => this.#outermost.#handle !== null
 
   /** Runs a statement, which may be Drizzle's `begin`, `commit` or `rollback`. */
-  async table(sql: string, params?: Params): Promise<Table> {
+  async table(
+    sql: string,
+    params?: Params,
+    own: Savepoints = this.#savepointsOfCall(),
+  ): Promise<Table> {
     const control = transactionControl(sql)
     if (control === 'begin') {
       if (this.#handle !== null) throw alreadyOpenError()
@@ -52,12 +62,21 @@ export class DrizzleTransaction {
     }
     const held = this.#handle
     if (held === null) return this.#runAfterEnd(sql).then(() => noResult)
-    if (control === null) return held.table(sql, params)
+    if (control === null) {
+      if (this !== this.#outermost) return held.table(sql, params, own)
+      return this.#undoneWrites.watch(sql, own, held.table(sql, params))
+    }
     this.#handle = null
-    const end = held[control]()
+    const end = this.#undoneWrites.end(held, control)
     this.#rawCommit = control === 'commit' && this === this.#outermost ? end : null
     await end
     return noResult
+  }
+
+  /** A nested callback can also send its statements to the outer `tx`. */
+  #savepointsOfCall(): Savepoints {
+    const caller = runningTransaction.getStore()
+    return caller ? [...this.#savepoints, ...caller.#savepoints] : this.#savepoints
   }
 
   async #runAfterEnd(sql: string): Promise<void> {
@@ -75,18 +94,21 @@ export class DrizzleTransaction {
     const caller = runningTransaction.getStore() ?? this
     const isInside = caller.#outermost === this.#outermost && caller.#handle !== null
     const parent = isInside && this.#handle !== null ? caller : this
-    const nested = new DrizzleTransaction(() => parent.#savepoint(), this.#outermost)
+    const begin = (): Promise<TransactionHandle> => parent.#savepoint(nested)
+    const nested = new DrizzleTransaction(begin, this.#outermost)
     const result = parent.#nestedEnded.then(() => runningTransaction.run(nested, run, nested))
     parent.#nestedEnded = result.catch(() => {})
     return result
   }
 
-  async #savepoint(): Promise<TransactionHandle> {
+  async #savepoint(nested: DrizzleTransaction): Promise<TransactionHandle> {
     const name = `kontiki_${++this.#outermost.#savepointCount}`
-    const send = async (verb: string): Promise<void> => void (await this.table(`${verb} ${name}`))
+    nested.#savepoints = [...this.#savepoints, name]
+    const send = async (verb: string): Promise<void> =>
+      void (await this.table(`${verb} ${name}`, undefined, nested.#savepoints))
     await send('SAVEPOINT')
     return {
-      table: (sql, params) => this.table(sql, params),
+      table: (sql, params, own) => this.table(sql, params, own),
       commit: () => send('RELEASE'),
       rollback: () => send('ROLLBACK TO').then(() => send('RELEASE')),
     }

@@ -8,7 +8,14 @@ import { counters, withGetters } from '../../client/recorded-statement.ts'
 import type { Table } from '../../engine/values.ts'
 import { type AdapterSettings, adapterSettings, bind, rowObjects } from '../../session/binding.ts'
 import { checkDatabase, migratorTimeout, openSession } from '../../session/session.ts'
+import type { Savepoints } from '../undone-writes.ts'
 import { Connection, lockMark, rolledBackError } from './connection.ts'
+import {
+  type NestedTransaction,
+  runInSavepoint,
+  savepointsOf,
+  trackSavepoint,
+} from './savepoints.ts'
 import { withCodeInMessage, withSingleQuotedPattern } from './sqlite3.ts'
 
 /** The part of Knex's configuration that connects it to a database. */
@@ -41,7 +48,7 @@ interface KnexQuery {
   readonly context?: { readonly lastID: unknown }
 }
 
-interface KnexTransaction {
+interface KnexTransaction extends NestedTransaction {
   readonly isolationLevel?: string
   readonly readOnly?: boolean
   readonly transactor: { readonly executionPromise: Promise<unknown> }
@@ -53,8 +60,9 @@ interface KnexTransaction {
 
 /** The callback of a transaction. If it returns a promise, Knex ends the transaction after it. */
 type KnexCallback = (transactor: {
+  readonly client: object
+  readonly executionPromise: Promise<unknown>
   isCompleted(): boolean
-  rollback(error: unknown): unknown
 }) => unknown
 
 interface KnexCompiler {
@@ -134,15 +142,12 @@ function extendClient(
     }
 
     override transaction(callback: KnexCallback, ...rest: unknown[]): KnexTransaction {
-      const [, outer] = rest
+      const [isNested, hasCallback] = [Boolean(rest[1]), !isResolver(callback)]
       const watched: KnexCallback = (transactor) =>
-        runCallback(
-          connections.get(transaction) as Connection,
-          callback,
-          transactor,
-          Boolean(outer),
-        )
-      const transaction = withCommitErrors(super.transaction(watched, ...rest))
+        runCallback(connections.get(transaction) as Connection, callback, transactor, isNested)
+      const begun = super.transaction(hasCallback ? watched : callback, ...rest)
+      const transaction = withCommitErrors(begun)
+      if (isNested) trackSavepoint(transaction, this, hasCallback)
       return withModes(transaction, readCommitted ? queryLimits : null)
     }
 
@@ -164,7 +169,8 @@ function extendClient(
       const { wrapIdentifier, postProcessResponse } = this.config
       const hasNoHooks = wrapIdentifier === null && postProcessResponse === null
       const isOfMigrator = hasNoHooks && !(#isOriginal in this)
-      return runQuery(connection, query, nativeValues, isOfMigrator ? migratorTimeout : undefined)
+      const limits = isOfMigrator ? migratorTimeout : undefined
+      return runQuery(connection, query, savepointsOf(this), nativeValues, limits)
     }
   }
   // Programs such as Directus recognize their dialect by the name of this class.
@@ -174,6 +180,7 @@ function extendClient(
 async function runQuery(
   connection: Connection,
   query: KnexQuery,
+  own: Savepoints,
   nativeValues: boolean,
   settings?: OperationSettings,
 ): Promise<KnexQuery> {
@@ -184,7 +191,7 @@ async function runQuery(
   const sql = withSingleQuotedPattern(query.sql)
   let table: Table
   try {
-    table = await connection.execute(...bind(sql, params, asReal), query.method, settings)
+    table = await connection.execute(...bind(sql, params, asReal), own, query.method, settings)
   } catch (error) {
     // The messages of better-sqlite3 have no code.
     throw nativeValues ? error : withCodeInMessage(error)
@@ -208,6 +215,11 @@ async function runQuery(
 /** The connection of each transaction, from its BEGIN or SAVEPOINT on. */
 const connections = new WeakMap<KnexTransaction, Connection>()
 
+/** Whether this is the `resolve` of a promise, which Knex passes if the program has no callback. */
+function isResolver(callback: KnexCallback): boolean {
+  return callback.name === '' && String(callback) === 'function () { [native code] }'
+}
+
 /** Makes a callback end after its unawaited statements. Knex would refuse them after the commit. */
 function runCallback(
   connection: Connection,
@@ -219,14 +231,19 @@ function runCallback(
   const run = async (): Promise<unknown> => {
     const returned = callback(transactor)
     endsByHand = typeof Object(returned).then !== 'function'
-    if (endsByHand) return
+    // Such a callback lasts until its work calls `commit` or `rollback`.
+    if (endsByHand) return await transactor.executionPromise
     const result = await returned
     if (!transactor.isCompleted()) await connection.drain(isNested)
     return result
   }
   const { outerWrites } = connection.session
-  const ended = outerWrites.watch(connection, run, () => connection.inTransaction)
-  return endsByHand ? void ended.catch((error) => transactor.rollback(error)) : ended
+  // After an early commit, the pool can give the connection to another transaction.
+  const isOpen = () => connection.inTransaction && !transactor.isCompleted()
+  const start = isNested ? () => runInSavepoint(transactor.client, run) : run
+  const ended = outerWrites.watch(connection, start, isOpen)
+  // Knex itself reports the error of a transaction that was ended by hand.
+  return endsByHand ? void ended.catch(() => {}) : ended
 }
 
 /** Makes `commit()` reject if COMMIT fails or follows a rollback. Knex's own would resolve. */

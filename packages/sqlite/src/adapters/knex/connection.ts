@@ -17,6 +17,7 @@ import {
   transactionControl,
 } from '../../session/session.ts'
 import { drainNested } from '../nested-callbacks.ts'
+import { type Savepoints, UndoneWrites } from '../undone-writes.ts'
 import { HookConnection } from './hook.ts'
 
 export function rolledBackError(): Error {
@@ -68,6 +69,7 @@ export class Connection extends HookConnection {
   /** Set by a raw COMMIT or ROLLBACK, which Knex does not notice. True means committed. */
   #rawEndCommitted: Promise<boolean> | null = null
   #isMigration = false
+  readonly #undoneWrites = new UndoneWrites()
   /** The limits of queries that precede the write lock. Null in a serializable transaction. */
   #earlyLimits: OperationSettings | null = null
   /** The transaction begins after these queries, so that they cannot see its later writes. */
@@ -88,6 +90,7 @@ export class Connection extends HookConnection {
   async execute(
     given: string,
     params: Params,
+    own: Savepoints,
     method?: string,
     limits?: OperationSettings,
   ): Promise<Table> {
@@ -114,7 +117,7 @@ export class Connection extends HookConnection {
     const transaction = await this.#state
     // In a transaction, Knex leaves foreign keys on, and dropping the old table would cascade.
     if (rebuildsTable.test(sql)) await prepareRebuild(transaction)
-    return transaction.table(sql, params)
+    return this.#undoneWrites.watch(sql, own, transaction.table(sql, params))
   }
 
   async control(control: 'begin' | 'commit' | 'rollback', isRaw = false): Promise<Table> {
@@ -178,7 +181,7 @@ export class Connection extends HookConnection {
       if (typeof state === 'string') return
       // A rollback ignores a failed BEGIN, which the first statement has already reported.
       const transaction = await (how === 'commit' ? state : state.catch(() => null))
-      await transaction?.[how]()
+      if (transaction) await this.#undoneWrites.end(transaction, how)
     }
     await this.session.outerWrites.followEnd(this, how, end())
     return how === 'commit'
