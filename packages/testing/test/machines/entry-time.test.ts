@@ -52,8 +52,8 @@ test("a wrapped command gets the entry's time in the ways that the manual names"
   const wrapped = (command: Command) => resultOf((...given) => command(...given))
   expect(wrapped(() => +new Date(Date.now()))).toBe(5000)
   expect(wrapped((_, __, { dateMs }) => +new Date(dateMs))).toBe(5000)
-  const helper = () => +new Date()
-  expect(resultOf(() => [+new Date(), helper()])).toEqual([5000, 5000])
+  const helper = () => new Date()
+  expect(resultOf(() => [new Date(), helper()].map(Number))).toEqual([5000, 5000])
 })
 
 test('a comment that mentions new Date() does not replace the class', () => {
