@@ -1,4 +1,5 @@
 /** Knex, Prisma, better-auth and the latest Kysely. */
+import { AsyncResource } from 'node:async_hooks'
 import { integer, sqliteTable, text } from 'drizzle-orm/sqlite-core'
 import * as kysely from 'kysely'
 import { beforeAll, expect, onTestFinished, test, vi } from 'vitest'
@@ -29,10 +30,12 @@ test('migrations of Knex run once on three instances, and keep child rows', asyn
     cents: (knex) => knex('prices').update({ amount: knex.raw('amount * 100') }),
     drop: (knex) => knex.schema.alterTable('users', (table: Untyped) => table.dropColumn('age')),
     // An instance of the previous version writes to the table that has just been copied.
-    write: () =>
+    // Its write is no part of the migration's callback, whichever instance runs that.
+    write: AsyncResource.bind(() =>
       expect(
         all[1].run("INSERT INTO users (name) VALUES ('Bob')", [], { timeoutMs: 2000 }),
       ).rejects.toThrow('a migration'),
+    ),
     alter: (knex) =>
       knex.schema.alterTable('users', (table: Untyped) => table.text('name').notNullable().alter()),
   }
