@@ -106,8 +106,8 @@ export const mutantsOfTransactions = [
   {
     name: 'outer-write-survives-rollback',
     file: `${sqlite}/client/outer-writes.ts`,
-    replace: 'if (run === undefined) return',
-    by: 'return',
+    replace: 'if (!hasCommitted) throw outerWriteError()',
+    by: 'if (!hasCommitted) return',
     bug: 'a write on db inside a callback commits on its own',
     tests,
   },
@@ -138,14 +138,14 @@ export const mutantsOfTransactions = [
   {
     name: 'value-from-a-promise-is-stored',
     file: `${sqlite}/client/statement-use.ts`,
-    replace: 'isRead || this.#readsOfResult().length > 0 || ',
+    replace: 'wasRead || this.#readsOfResult().length > 0 || ',
     by: '',
     bug: 'a counter that was read from a promise is stored as NULL',
     tests: unawaitedTests,
   },
   {
     name: 'unawaited-check-is-passed',
-    file: `${sqlite}/client/unawaited-statements.ts`,
+    file: `${sqlite}/client/statement-use.ts`,
     replace: "if (method === 'get') return true",
     by: '',
     bug: 'a transaction commits past a check whose promise counts as true',
