@@ -5,6 +5,7 @@
 import { type Instruction, tableOf } from '../bytecode/effects.ts'
 import { type Driver, quotedName } from './driver.ts'
 import { refusal, type SqlError } from './errors.ts'
+import { tokensOf } from './sql-text.ts'
 
 export const largestRowid: bigint = 2n ** 63n - 1n
 
@@ -52,10 +53,23 @@ export function findRowidTriggerTables(programs: readonly (readonly Instruction[
  * Returns the tables into which a statement inserts several rows while it calls
  * `last_insert_rowid()`. A trigger on such a table makes SQLite compute all rows first.
  */
-export function findTablesWithChainedRowids(main: readonly Instruction[]): string[] {
+export function findTablesWithChainedRowids(sql: string, main: readonly Instruction[]): string[] {
   const isCall = ({ opcode, p4 }: Instruction): boolean =>
     opcode === 'Function' && p4.startsWith('last_insert_rowid(')
-  return main.some(isCall) ? tablesOfRepeatedInserts(main) : []
+  return main.some(isCall) && mayCallInLaterRow(sql) ? tablesOfRepeatedInserts(main) : []
+}
+
+/** False if an insert has only one row, or calls `last_insert_rowid()` only in its first one. */
+function mayCallInLaterRow(sql: string): boolean {
+  const tokens = tokensOf(sql)
+  const start = tokens.findIndex(({ text, depth }) => depth === 0 && /^(select|values)$/.test(text))
+  if (tokens[start]?.text !== 'values')
+    return tokens.some(({ text }) => /^(from|union|intersect|except|values)$/.test(text))
+  const rows = tokens.slice(start + 1)
+  const firstRowEnd = rows.findIndex(({ text, depth }) => depth === 0 && !/^[()]$/.test(text))
+  // A subquery can call the function through a view.
+  const mayCall = /last_insert_rowid|^from$/i
+  return firstRowEnd >= 0 && rows.slice(firstRowEnd).some(({ text }) => mayCall.test(text))
 }
 
 export function chainedRowidError(): SqlError {
