@@ -84,6 +84,16 @@ class Copies {
   }
 }
 
+/** Ends a program before it replaces a dropped table, which Kontiki can refuse unlike SQLite. */
+function untilReplacement(program: Program): Program {
+  const { statements } = program
+  const end = statements.findIndex(({ sql }, at) => {
+    const [, name] = /(?:^CREATE TABLE|RENAME TO) (\w+)/.exec(sql) ?? []
+    return statements.slice(0, at).some((earlier) => earlier.sql === `DROP TABLE ${name}`)
+  })
+  return end < 0 ? program : { ...program, statements: statements.slice(0, end) }
+}
+
 /** Runs this many statements, not counting failed programs. Odd seeds use the full-text index. */
 export async function compareCopies(seed: number, statements: number): Promise<void> {
   const random = new Random(`${seed}`)
@@ -96,7 +106,7 @@ export async function compareCopies(seed: number, statements: number): Promise<v
     for (let i = 0; i < 10; i++) {
       const kind = random.pick(kinds)
       const length = kind === 'statement' ? 1 : random.pick([3, 10, 40])
-      const program = reference.draw(generator, random, kind, length)
+      const program = untilReplacement(reference.draw(generator, random, kind, length))
       const expected = reference.run(program)
       expect(await copies.run(program), `${kind}: ${scriptOf(program)}`).toEqual(expected)
       if (typeof expected !== 'string') done += program.statements.length
