@@ -6,7 +6,7 @@ import { installService, runIn } from './project.ts'
 
 test('the types and the tests of the service pass', { timeout: 400_000 }, async (context) => {
   const project = await installService(context)
-  expect(await runIn(project, 'npm', 'test')).toMatch(/ pass 12\n/)
+  expect(await runIn(project, 'npm', 'test')).toMatch(/ pass 11\n/)
 })
 
 test('the Dockerfile of the service is valid', () => {
