@@ -41,7 +41,10 @@ async function adasWork({ fencingToken, signal }) {
   console.log('if she writes anyway:', ledger.write('from Ada, too late', fencingToken))
 }
 
-await ada.lock('ledger', adasWork, { ttl: '1s' })
+// The call rejects, because the lock was lost before Ada's work ended.
+await ada.lock('ledger', adasWork, { ttl: '1s' }).catch((error) => {
+  if (error.code !== 'LOCK_LOST') throw error
+})
 console.log('the ledger:', ledger.lines.join(', '))
 
 await Promise.all([bob.close(), other.close()])
