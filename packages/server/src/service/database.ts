@@ -13,7 +13,12 @@ import { featuresOfMachine } from 'kontiki/internal/state-machine'
 import { type RunningStore, type StoreMachines, withMachines } from 'kontiki/internal/store-api'
 import { createSqlMeter, reportRefusedTokens } from '../etcd/index.ts'
 import type { Handler } from './libsql-http.ts'
-import { loadCertificate, openLibsqlPort, statementTimeoutMs } from './libsql-port.ts'
+import {
+  lastRequestMs,
+  loadCertificate,
+  openLibsqlPort,
+  statementTimeoutMs,
+} from './libsql-port.ts'
 import type { ServerLog } from './log.ts'
 import { bindHostOf } from './ports.ts'
 import { databaseName, type ServeSettings } from './settings.ts'
@@ -60,7 +65,8 @@ export function prepareDatabase(settings: ServeSettings): PreparedDatabase {
     const warn = (line: string): void => log.write('warn', 'sql', `--sql-listen: ${line}`)
     const db = databaseOf(member, machines, timeoutMs)
     const ofHandler = { extendedCodes: settings.sqlExtendedCodes, timeoutMs }
-    const handler = handlerWithAccessCheck(db, ofHandler, requireToken(hasToken))
+    const ended = new AbortController()
+    const handler = handlerWithAccessCheck(db, ofHandler, requireToken(hasToken), ended.signal)
     const whenActive = refuseUntilActive(handler, hasToken, member, db)
     const problem = (): string | null => whyUnhealthy(member.server.status())
     const ofPort = {
@@ -73,7 +79,9 @@ export function prepareDatabase(settings: ServeSettings): PreparedDatabase {
     const port = await openLibsqlPort(withReadinessProbe(whenActive, problem), ofPort)
     reportRefusedTokens(member, port.refusedTokens)
     beforeStop(async () => {
+      const timer = setTimeout(() => ended.abort(), lastRequestMs)
       await closeWithNotice(port, ofPort, drainTimeoutMs)
+      clearTimeout(timer)
       // Release the write lock, so that the other servers need not wait until it expires.
       await closeSteps.get(db)?.()
     })

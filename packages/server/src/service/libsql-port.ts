@@ -18,7 +18,7 @@ import { RefusedTokens } from './sql-tokens.ts'
 export const statementTimeoutMs = 30_000
 
 /** A closing port still answers one request on each connection that sends it within this time. */
-const lastRequestMs = 1000
+export const lastRequestMs = 1000
 
 /** Longer than the idle time of clients' pools, so that no request meets a closing connection. */
 const httpIdleMs = 120_000

@@ -45,7 +45,7 @@ async function startCluster({ hasTls }: { hasTls: boolean }) {
     })
   await allUp()
   const direct = names.map((_, i) => `http://127.0.0.1:${ports[i]}`)
-  return { store, url, direct, start, allUp }
+  return { store, proxy, url, direct, start, allUp }
 }
 
 /** An error of a server, after which nothing of the transaction is applied. */
@@ -65,7 +65,7 @@ async function step(url: string, baton: string | null, sql: string): Promise<str
 }
 
 test('a rolling restart under transactions gives no unknown outcome', async () => {
-  const { store, url, start, allUp } = await startCluster({ hasTls: true })
+  const { store, proxy, url, start, allUp } = await startCluster({ hasTls: true })
   const committed: string[] = []
   const unknown: unknown[] = []
   let isOver = false
@@ -100,7 +100,7 @@ test('a rolling restart under transactions gives no unknown outcome', async () =
   await progress()
   isOver = true
   await Promise.all(clients)
-  expect(unknown).toEqual([])
+  expect(unknown, proxy.stderr).toEqual([])
   expect((await execute(url, 'SELECT id FROM t')).sort()).toEqual(committed.sort())
 }, 240_000)
 

@@ -61,11 +61,15 @@ export function libsqlHandler(
   return handlerWithAccessCheck(db, settings, accessCheckFor(settings))
 }
 
-/** Like {@link libsqlHandler}, with the caller's check in place of the setting `authToken`. */
+/**
+ * Like {@link libsqlHandler}, with the caller's check in place of the setting `authToken`. `ended`
+ * aborts when no further request can arrive.
+ */
 export function handlerWithAccessCheck(
   db: Database,
   settings: LibsqlSettings,
   checkAccess: AccessCheck,
+  ended?: AbortSignal,
 ): (request: Request) => Promise<Response> {
   const { authToken: _, insecure: __, extendedCodes = false, ...ofTransactions } = settings
   checkSwitch('extendedCodes', extendedCodes)
@@ -74,7 +78,7 @@ export function handlerWithAccessCheck(
   const rebuilds = new Rebuilds(db)
   const shared: SharedState = { db, settings: ofTransactions, rebuilds, doubts: new Map() }
   const clock = clockOf(db)
-  const streams = new OpenStreams(clock)
+  const streams = new OpenStreams(clock, ended)
   return async (request) => {
     try {
       const endpoint = endpointOf(request)

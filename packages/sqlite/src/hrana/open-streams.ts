@@ -15,9 +15,18 @@ export class OpenStreams {
   readonly #all = new Set<Stream>()
   /** The streams that wait for a request, by their batons. The first has waited longest. */
   readonly #idle = new Map<string, IdleStream>()
+  #hasEnded = false
 
-  constructor(clock: CallClock) {
+  /**
+   * `ended` aborts when no client can continue a stream, because the port has closed. Transactions
+   * then end at once, so that the requests which still run need not wait for their write lock.
+   */
+  constructor(clock: CallClock, ended?: AbortSignal) {
     this.#clock = clock
+    ended?.addEventListener('abort', () => {
+      this.#hasEnded = true
+      for (const { stream } of this.#idle.values()) failOpenTransaction(stream)
+    })
   }
 
   /** Admits a new stream. At the limit, closes the longest idle one that has no transaction. */
@@ -38,6 +47,7 @@ export class OpenStreams {
   /** Keeps a stream until its next request. Returns the baton for that request. */
   keep(stream: Stream): string {
     const baton = randomUUID()
+    if (this.#hasEnded) failOpenTransaction(stream)
     // Only the transaction expires, because the clients for Rust and Python never replace a stream.
     const expire = () => void stream.failTransaction(idleTransactionError())
     const cancelExpiry = stream.hasOpenTransaction
@@ -63,6 +73,11 @@ export class OpenStreams {
     const problem = `${streamsMax} streams are running or in a transaction; try again later`
     throw new RequestError(503, 'TRANSACTION_BUSY', problem)
   }
+}
+
+function failOpenTransaction(stream: Stream): void {
+  if (!stream.hasOpenTransaction) return
+  void stream.failTransaction(new StatementError('STREAM_EXPIRED', 'the server is stopping'))
 }
 
 function idleTransactionError(): StatementError {
