@@ -14,25 +14,20 @@ export interface EntryValues {
 /** The time advances by 1 ms after this many reads, so that a loop that waits for it can end. */
 const readsPerMs = 100_000
 
-/** Matches `new Date()`, `Date()` and a minifier's `new Date`. */
-const currentDatePattern = /\bDate\s*\(\s*\)|\bnew\s+Date\b(?!\s*\()/
-
-/** Matches a comment. The white space before it rules out a URL in a string. */
-const commentPattern = /\s\/\/[^\n]*|\s\/\*.*?\*\//gs
-
-const createsCurrentDate = new WeakMap<object, boolean>()
+/**
+ * Which references to the class `Date` are replaced. A table of classes needs the real
+ * `date.constructor`, and `date.constructor === Date` needs the replaced one.
+ */
+export type DateReplacement = 'none' | 'global' | 'globalAndConstructor'
 
 /**
- * Runs `action`, which calls the program's function `code`, with the values of an entry.
- *
- * Only a replacement of the class `Date` can change the result of `new Date()`. But libraries that
- * copy or compare values depend on the identity of that class. So it is replaced only if `code`
- * itself has such a call, and not for a call in another function. A trial finds such a call by
- * passing `helperTime`, which then gives its time.
+ * Runs `action`, which calls a function of the program, with the values of an entry. Without a
+ * replacement, `new Date()` gives the real time. A trial finds such a call by passing `helperTime`,
+ * which then gives its time.
  */
 export function withEntryTime<Result>(
   { index, dateMs, seed }: EntryValues,
-  code: object,
+  replacement: DateReplacement,
   action: () => Result,
   helperTime?: () => number,
 ): Result {
@@ -59,22 +54,13 @@ export function withEntryTime<Result>(
   clock.now = now
   Math.random = random
   try {
-    if (needsDateClass(code)) return withDateClass(now, action)
+    if (replacement !== 'none') return withDateClass(now, action, now, replacement)
     return helperTime === undefined ? action() : withDateClass(helperTime, action, now)
   } finally {
     isOver = true
     clock.now = outerNow
     Math.random = outerRandom
   }
-}
-
-function needsDateClass(code: object): boolean {
-  let needs = createsCurrentDate.get(code)
-  if (needs === undefined) {
-    needs = currentDatePattern.test(String(code).replace(commentPattern, ' '))
-    createsCurrentDate.set(code, needs)
-  }
-  return needs
 }
 
 /** An offset that changes every field of a date, from the year to the millisecond. */
@@ -88,6 +74,7 @@ export function withDateClass<Result>(
   time: () => number,
   action: () => Result,
   ownNow?: () => number,
+  replacement: DateReplacement = 'globalAndConstructor',
 ): Result {
   const real = Date
   const { constructor: usual } = real.prototype
@@ -100,11 +87,11 @@ export function withDateClass<Result>(
       Reflect.construct(real, given.length ? given : [now()], kind === other ? real : kind),
   })
   Reflect.set(globalThis, 'Date', other)
-  Reflect.set(real.prototype, 'constructor', other)
+  if (replacement !== 'global') Reflect.set(real.prototype, 'constructor', other)
   try {
     return action()
   } finally {
     Reflect.set(globalThis, 'Date', real)
-    Reflect.set(real.prototype, 'constructor', usual)
+    if (replacement !== 'global') Reflect.set(real.prototype, 'constructor', usual)
   }
 }

@@ -22,6 +22,7 @@ import {
   type StateMachine,
   synchronous,
 } from '../state-machine/index.ts'
+import { dateReplacementFor } from './date-use.ts'
 import type { AnyDefinition } from './machine-definition.ts'
 import { realStamp, type Stamp } from './stamps.ts'
 import { decodeGraph } from './state-graph.ts'
@@ -233,7 +234,7 @@ export class MachineRunner implements StateMachine<Call, Call, Reply> {
     let value: unknown
     try {
       const run = (): unknown => execute(this.#state, input, context)
-      value = entry === undefined ? run() : withEntryTime(entry, execute, run)
+      value = entry === undefined ? run() : withEntryTime(entry, dateReplacementFor(execute), run)
     } catch (error) {
       if (hasTypes && error instanceof CommandRefused) return refusalWithReason(error)
       throw error

@@ -14,7 +14,7 @@ export class ReplayChanged extends LocalFailure {
 }
 
 const currentDateCause =
-  'new Date() in a helper or behind a wrapper gives the real time: write new Date(Date.now()), ' +
+  'new Date() can give the real time, as in a method of the state: write new Date(Date.now()), ' +
   'or use context.dateMs'
 
 /** The usual ways in which a program with unchanged rules computes another state. */

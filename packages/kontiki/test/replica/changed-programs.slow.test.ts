@@ -28,8 +28,9 @@ const storing =
   (note: () => unknown): Rule =>
   (state, amount) =>
     plain(Object.assign(state, { note: note() }), amount)
-/** `new Date()` in a helper gives the real time. */
-const storesDay = storing(() => new Date().toDateString())
+/** An earlier reference to the class gives the real time. */
+const RealDate = Date
+const storesDay = storing(() => new RealDate().toDateString())
 const storesVersion = storing(() => process.versions.v8)
 const storesCycle = (isSorted: boolean) =>
   storing(() => {

@@ -48,7 +48,7 @@ test.each([
   const compare = (isBinding: boolean) =>
     check.compare({ ...record, ...doubts, isBinding }, 1, digests)
   expect(compare(false)).toMatch(cause)
-  expect(compare(false)).toMatch(/wrapper.*new Date\(Date.now\(\)\).*context.dateMs/)
+  expect(compare(false)).toMatch(/real time.*new Date\(Date.now\(\)\).*context.dateMs/)
   expect(() => compare(true)).toThrow(/in development, you can also delete the data directory/)
 })
 
@@ -80,7 +80,7 @@ test.each<[string, () => unknown]>([
   ['Math.random()', () => Math.random()],
 ])("the watch notices %s, although it gives the entry's value", (_, command) => {
   const watch = createClockWatch()
-  watch.run(() => withEntryTime({ index: 1, dateMs: 0, seed: new Uint8Array() }, command, command))
+  watch.run(() => withEntryTime({ index: 1, dateMs: 0, seed: new Uint8Array() }, 'global', command))
   expect(watch.wasRead).toBe(true)
 })
 

@@ -1,5 +1,6 @@
 /** Procedures: functions of the program that read and write in one transaction, on every server. */
 import { withEntryTime } from 'kontiki/internal/base/entry-time.js'
+import { dateReplacementFor } from 'kontiki/internal/library'
 import { isLocalFailure } from 'kontiki/internal/state-machine'
 import { deterministicError, SqlError } from './errors.ts'
 import type { Entry } from './functions.ts'
@@ -46,7 +47,8 @@ export function activeProcedure(
 
 /** Returns a procedure in which `Date` and `Math.random` give the values of a log entry. */
 export function atEntry(procedure: Procedure, entry: Entry, helperTime?: () => number): Procedure {
-  return (...given) => withEntryTime(entry, procedure, () => procedure(...given), helperTime)
+  const replacement = dateReplacementFor(procedure)
+  return (...given) => withEntryTime(entry, replacement, () => procedure(...given), helperTime)
 }
 
 /** Errors whose messages can differ between versions of Node, so a result must not contain them. */

@@ -1,4 +1,4 @@
-/** `new Date()` in a function that a procedure calls, which does not get the entry's time. */
+/** `new Date()` in a function that a procedure calls. */
 import { openCluster } from '@kontiki/testing'
 import { beforeAll, expect, test } from 'vitest'
 import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
@@ -9,6 +9,9 @@ beforeAll(async () => void (await provideDriver()), 900_000)
 const RealDate = Date
 
 const today = (): string => new Date().toISOString().slice(0, 10)
+/** The search for `new Date()` does not look into a Map. */
+const hidden = new Map([['today', today]])
+const hiddenDay = (): string => hidden.get('TODAY'.toLowerCase())?.() ?? ''
 const entryTime = (): string => new Date(Date.now()).toISOString()
 const isDateClass = (kind: unknown): boolean => kind === Date
 
@@ -18,8 +21,16 @@ function clusterThatStores(value: () => string) {
   return openCluster(3, { database })
 }
 
-test("a procedure that stores a helper's new Date() is refused", async () => {
-  await using cluster = clusterThatStores(today)
+test("a helper's new Date() gives the entry's time", async () => {
+  const now = (): Date => new Date()
+  await using cluster = clusterThatStores(() => `${+now() - Date.now()} ${+now()}`)
+  await cluster.db.call('add')
+  const rows = await cluster.db.all('SELECT n FROM t')
+  expect(rows).toEqual([{ n: expect.stringMatching(/^0 \d+$/) }])
+})
+
+test('a procedure that stores the real time is refused', async () => {
+  await using cluster = clusterThatStores(hiddenDay)
   await expect(cluster.db.call('add')).rejects.toMatchObject({
     code: 'PROCEDURE_FAILED',
     outcome: 'notApplied',
@@ -47,7 +58,7 @@ test.each([
 ])('the trial is not skipped after a call that %s', async (_, earlier) => {
   const add = (tx: Transaction, kind: string): void => {
     if (kind === 'throw') throw new Error('invalid')
-    tx.run('INSERT INTO t VALUES (?)', [kind === 'date' ? today() : kind])
+    tx.run('INSERT INTO t VALUES (?)', [kind === 'date' ? hiddenDay() : kind])
   }
   const database = { migrations: ['CREATE TABLE t (n)'], procedures: { add: { 1: add } } }
   await using cluster = openCluster(1, { database })

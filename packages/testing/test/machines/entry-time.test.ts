@@ -1,7 +1,9 @@
 /** `Date` and `Math.random` inside the commands of `defineMachine`. */
+import { isDeepStrictEqual } from 'node:util'
 import { type CommandContext, defineMachine } from 'kontiki'
-import { expect, test } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import { openCluster } from '../../src/index.ts'
+import * as otherModule from './today.ts'
 
 const builtIns = () => [Date, Date.now, Date.prototype.constructor, Math.random]
 
@@ -42,18 +44,70 @@ test("each way to read the clock gives the entry's time", () => {
 })
 
 test('the class Date keeps its identity in a command that does not need the time from it', () => {
-  const handlers = new Map([[Date, 'date']])
-  const find = () => [handlers.get(Date), handlers.get(new Date(Date.now()).constructor as never)]
+  const kinds = new Map([[Date, 'date']])
+  const find = () => [kinds.get(Date), kinds.get(new Date(Date.now()).constructor as never)]
   expect(resultOf(find)).toEqual(['date', 'date'])
 })
 
-test("a wrapped command gets the entry's time in the ways that the manual names", () => {
-  type Command = Parameters<typeof resultOf>[0]
-  const wrapped = (command: Command) => resultOf((...given) => command(...given))
-  expect(wrapped(() => +new Date(Date.now()))).toBe(5000)
-  expect(wrapped((_, __, { dateMs }) => +new Date(dateMs))).toBe(5000)
-  const helper = () => new Date()
-  expect(resultOf(() => [new Date(), helper()].map(Number))).toEqual([5000, 5000])
+const now = () => new Date()
+const checked =
+  (command: () => unknown) =>
+  (...given: []) =>
+    command(...given)
+
+class Clock {
+  read(): Date {
+    return now()
+  }
+}
+
+const [clock, handlers, steps] = [new Clock(), { stamp: now }, [now]]
+
+test.each<[string, () => unknown]>([
+  ['a helper', () => now()],
+  ['a wrapper', checked(checked(() => new Date()))],
+  ['a bound function', clock.read.bind(clock)],
+  ['a method', () => clock.read()],
+  ['a new instance', () => new Clock().read()],
+  ['a table of handlers', () => handlers['STAMP'.toLowerCase() as 'stamp']()],
+  ['a list of steps', () => steps.map((step) => step())[0]],
+  ['another module', () => otherModule.today()],
+  [
+    'a helper beside a function of Node',
+    () => isDeepStrictEqual([now()], [new Date(5000)]) && now(),
+  ],
+])("new Date() gives the entry's time in %s", (_, command) => {
+  expect(resultOf(command)).toEqual(new Date(5000))
+})
+
+const RealDate = Date
+const schema = { type: Date }
+const copiers = new Map<unknown, boolean>([[Date, true]])
+class Deadline extends Date {}
+
+test.each<[string, () => unknown]>([
+  ['instanceof', () => now() instanceof RealDate && new RealDate(0) instanceof Date],
+  ['a subclass', () => new Deadline(7) instanceof Date && +new Deadline(7) === 7],
+  ['a constructor', () => now().constructor === Date && Date === new RealDate(0).constructor],
+  ['a table of constructors', () => copiers.get(now().constructor)],
+  ['an earlier reference', () => schema.type === Date],
+  ['an earlier reference as a key', () => copiers.get(Date)],
+])('a command whose helper calls new Date() can still test %s', (_, check) => {
+  expect(resultOf(() => now() && check())).toBe(true)
+})
+
+test("a helper gets the entry's time under fake timers, which stay in place", () => {
+  vi.useFakeTimers({ toFake: ['Date'], now: 9000 })
+  onTestFinished(() => void vi.useRealTimers())
+  expect([resultOf(() => +now()), +now()]).toEqual([5000, 9000])
+})
+
+test('the search for helpers runs no getter and no trap of the program', () => {
+  const runs: string[] = []
+  const lazy = Object.defineProperty({}, 'value', { get: () => runs.push('getter') })
+  const trapped = new Proxy({}, { getOwnPropertyDescriptor: () => void runs.push('trap') })
+  const unused = () => [Object(lazy).value, Object(trapped).value]
+  expect([resultOf(() => unused && +now()), runs]).toEqual([5000, []])
 })
 
 test('a comment that mentions new Date() does not replace the class', () => {
