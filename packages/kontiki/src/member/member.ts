@@ -119,6 +119,12 @@ export class ClusterMember {
     return this.#phase.replica
   }
 
+  /** The newest configuration, or the last known one while the member is damaged. */
+  get knownConfiguration(): Configuration {
+    const { current, configuration } = this.#phase
+    return current.kind === 'damaged' ? current.members : configuration
+  }
+
   /** How far this member's copy of the state can be used. */
   get copy(): CopyState {
     if (this.replica !== null) return this.replica.currency.copy

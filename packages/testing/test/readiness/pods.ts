@@ -2,6 +2,7 @@
 import { Random } from 'kontiki/internal/base/random.js'
 import { expect } from 'vitest'
 import { Platform } from '../../src/sim/discovery/platform.ts'
+import { SelfRepair } from '../../src/sim/faults/damage-repair.ts'
 import { drawHostOptions } from '../../src/sim/host-runs.ts'
 import type { WorldServer } from '../../src/sim/hosts/server.ts'
 import { faultNamed, HostWorld, Marks } from '../../src/sim/index.ts'
@@ -46,6 +47,7 @@ export class Pods {
         new Platform(world),
         new DiscoveryChecks(world),
         new StoreClients(world),
+        new SelfRepair(world),
       ],
     })
     this.#missingVoterMs = missingVoterMs
