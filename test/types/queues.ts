@@ -1,5 +1,5 @@
 /** The types of the inputs and results of jobs. */
-import type { Queue, Store, WorkSettings } from 'kontiki'
+import type { JobState, Queue, Store, WorkSettings } from 'kontiki'
 import { expectTypeOf } from 'vitest'
 
 interface Mail {
@@ -37,6 +37,19 @@ export async function storedJobsKeepTheirTypes(mails: Queue<Mail, string>): Prom
   }
   // @ts-expect-error: there is no such state
   mails.jobs('completed')
+}
+
+export async function countsHaveTheirStates(mails: Queue<Mail, string>): Promise<void> {
+  expectTypeOf(await mails.counts()).toEqualTypeOf<Record<JobState, number>>()
+  expectTypeOf(await mails.counts({ states: ['due'] })).toEqualTypeOf<{ due: number }>()
+  // @ts-expect-error: there is no such state
+  await mails.counts({ states: ['active'] })
+}
+
+export async function backoffReceivesTheInput(mails: Queue<Mail, string>): Promise<void> {
+  await mails.work(() => 'sent', { backoff: (attempt, _, { input }) => attempt * input.to.length })
+  // @ts-expect-error: the function must not be async
+  await mails.work(() => 'sent', { backoff: async () => 1 })
 }
 
 export async function changesHaveTheValuesOfTheStore(store: Store<number>): Promise<void> {

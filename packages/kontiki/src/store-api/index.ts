@@ -73,23 +73,27 @@ export { AddAllError } from './queues/bulk.ts'
 export type { Job, JobState, QueueReader } from './queues/jobs.ts'
 export {
   clearableStates,
-  countKeys,
   jobStates,
-  listJobs,
   listQueues,
   oldestDueJob,
+  readJob,
   retryJob,
 } from './queues/jobs.ts'
 export type { JobPriority } from './queues/layout.ts'
 export { QueueKeys } from './queues/layout.ts'
+export { countJobs, jobFilters, listJobs } from './queues/listing.ts'
 export { Queue } from './queues/queue.ts'
 export type { StoreReader } from './queues/requests.ts'
 export type {
+  Backoff,
+  CountJobsSettings,
   DoneAttempt,
   FailedAttempt,
   FinishedJobsSettings,
   GetJobSettings,
+  JobFilter,
   JobSettings,
+  ListJobsSettings,
   QueueSettings,
   WorkSettings,
 } from './queues/settings.ts'

@@ -1,7 +1,7 @@
 /** `kontiki queue`: shows job queues, and pauses, resumes, retries and clears them. */
 import { createInterface } from 'node:readline'
 import { Argument, Command } from 'commander'
-import { type Job, type JobState, jsonCodec, KontikiError, type Queue, Store } from 'kontiki'
+import { type Job, type JobFilter, jsonCodec, KontikiError, type Queue, Store } from 'kontiki'
 import { counted } from 'kontiki/internal/base/counted.js'
 import { OptionError } from 'kontiki/internal/base/options.js'
 import { printable } from 'kontiki/internal/base/printable.js'
@@ -10,6 +10,7 @@ import {
   announcementOf,
   checkIdentifier,
   clearableStates,
+  jobFilters,
   jobStates,
   StoreClient,
   surveyQueues,
@@ -22,7 +23,9 @@ import { storeSubcommand } from './kv/run.ts'
 
 interface QueueFlags extends ClusterFlags {
   readonly timeout: number
-  readonly limit?: number
+  readonly limit: number
+  readonly offset?: number
+  readonly newestFirst?: true
   readonly stack?: true
   readonly json?: true
   readonly yes?: true
@@ -42,6 +45,9 @@ type Operation = (context: Context, ...given: string[]) => Promise<Reply>
 
 const counts = [...jobStates, 'workers'] as const
 
+const stateHelp =
+  'the state of the jobs. A waiting job is due or delayed, and a delayed one can be retrying'
+
 export function queueCommand(): Command {
   const parent = new Command('queue').description(
     'Shows and controls the job queues of a store. Exit status: 0 done, 1 failed, 2 wrong usage, ' +
@@ -54,8 +60,10 @@ export function queueCommand(): Command {
   }
   add('list', '[queue]', 'Prints the counts of all queues, or of one.', list)
   add('jobs', '<queue>', 'Prints the jobs in one state.', jobs)
-    .addArgument(new Argument('<state>', 'the state of the jobs').choices(jobStates))
+    .addArgument(new Argument('<state>', stateHelp).choices(jobFilters))
     .option('--limit <number>', 'maximum number of jobs', wholeNumber(1, 10_000), 100)
+    .option('--offset <number>', 'number of jobs to skip', wholeNumber(0, 1_000_000_000))
+    .option('--newest-first', 'begin with the job that has reached its state last')
     .option('--stack', 'also print the stack trace of each failed job')
   add('pause', '<queue>', 'Keeps all workers from taking jobs. Running jobs finish.', pause)
   add('resume', '<queue>', 'Ends a pause.', resume)
@@ -126,7 +134,7 @@ async function list({ connection }: Context, name?: string): Promise<Reply> {
   const { rows: queues, isComplete } = await surveyQueues(connection, name)
   if (!isComplete) printNotice(`only the first ${queues.length} queues are listed`)
   if (name !== undefined) await hintIfUnknown(connection, name)
-  const columns = ['queue', 'state', ...counts, 'oldest'].map((title, at) => {
+  const columns = ['queue', 'state', ...counts, 'oldest', 'delayed'].map((title, at) => {
     return { title, align: at < 2 ? 'left' : 'right' } as const
   })
   const rows = queues.map((queue) => [
@@ -134,6 +142,7 @@ async function list({ connection }: Context, name?: string): Promise<Reply> {
     queue.isPaused ? 'paused' : 'active',
     ...counts.map((count) => String(queue[count])),
     queue.oldest ? seconds(queue.oldest.dueForMs) : '-',
+    String(queue.delayed),
   ])
   return [{ queues, more: !isComplete }, ...tableLines(columns, rows)]
 }
@@ -143,30 +152,36 @@ async function jobs(
   name: string,
   state: string,
 ): Promise<Reply> {
+  const { limit, offset = 0, newestFirst } = flags
+  const page = { limit: limit + 1, offset, newestFirst }
   const found: Job[] = []
-  let more = false
-  for await (const job of (await open()).jobs(state as JobState)) {
-    more = found.length === flags.limit
-    if (more) break
-    found.push(job)
-  }
-  if (more) printNotice('there are more jobs: raise --limit')
+  for await (const job of (await open()).jobs(state as JobFilter, page)) found.push(job)
+  const more = found.splice(limit).length > 0
+  if (more) printNotice(`there are more jobs: raise --limit, or pass --offset ${offset + limit}`)
   if (found.length === 0) await hintIfUnknown(connection, name)
-  const short = (text = '-'): string => printable(text.replace(/^(.{60}).+/su, '$1…'))
-  const rows = found.map(({ id, attempt, dueAt, input, result = input, resultError, error }) => {
-    const due = new Date(dueAt).toJSON()
-    return [
-      printable(id),
-      `${attempt}`,
-      due,
-      short(JSON.stringify(result)),
-      short(error ?? resultError),
-    ]
-  })
-  const titles = ['id', 'attempts', 'due', state === 'done' ? 'result' : 'input', 'error']
-  const columns = titles.map((title) => ({ title }))
   const stacks = flags.stack ? found.flatMap(stackLines) : []
-  return [{ jobs: found, more }, ...tableLines(columns, rows), ...stacks]
+  return [{ jobs: found, more }, ...jobLines(found, state), ...stacks]
+}
+
+/** Returns a table of jobs. It has columns for names and for progress only if a job has them. */
+function jobLines(found: readonly Job[], state: string): string[] {
+  const short = (text = '-'): string => printable(text.replace(/^(.{60}).+/su, '$1…'))
+  const value = state === 'done' ? 'result' : 'input'
+  const cells: Record<string, (job: Job) => string> = {
+    id: ({ id }) => printable(id),
+    name: ({ name }) => short(name),
+    attempts: ({ attempt }) => `${attempt}`,
+    due: ({ dueAt }) => new Date(dueAt).toJSON(),
+    progress: ({ progress }) => short(JSON.stringify(progress)),
+    [value]: (job) => short(JSON.stringify(job[value])),
+    error: ({ error, resultError }) => short(error ?? resultError),
+  }
+  const shown = Object.entries(cells).filter(([title]) => {
+    return (title !== 'name' && title !== 'progress') || found.some((job) => title in job)
+  })
+  const columns = shown.map(([title]) => ({ title }))
+  const rows = found.map((job) => shown.map(([, cellOf]) => cellOf(job)))
+  return tableLines(columns, rows)
 }
 
 function stackLines({ id, stack }: Job): string[] {

@@ -29,12 +29,14 @@ export function localStoreReader(
 }
 
 /** Returns the name of a queue for a line of text. */
-export function queueTitle({ name }: QueueFigures): string {
+export function queueTitle({ name }: Pick<QueueFigures, 'name'>): string {
   return `the queue "${printable(name).replace(/^(.{60}).+/u, '$1…')}"`
 }
 
+type QueueCheck = (queue: Omit<QueueFigures, 'delayed'>) => Finding[]
+
 /** The checks of a queue, by the words that complete "the queue is" in the console's headline. */
-export const queueChecks: Readonly<Record<string, (queue: QueueFigures) => Finding[]>> = {
+export const queueChecks: Readonly<Record<string, QueueCheck>> = {
   'without a worker': (queue) => {
     const { workers, waiting, running, oldest, isPaused } = queue
     // A crashed worker's jobs count as `running`.

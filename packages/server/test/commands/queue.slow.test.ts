@@ -1,4 +1,5 @@
 /** `kontiki queue`, with a real server. */
+import { once } from 'node:events'
 import { connectStore, openStore } from 'kontiki'
 import { memberOf, type RunningStore } from 'kontiki/internal/store-api'
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
@@ -32,8 +33,8 @@ test('an operator pauses, retries all, resumes and clears, and is audited', asyn
     await queue.get((await queue.add([id], { id })).id, { wait: 60 })
   expect(await outputOf('pause a/b')).toBe('paused a/b\n')
   expect(await outputOf('list')).toBe(
-    'queue  state   waiting  running  done  failed  workers  oldest\n' +
-      'a/b    paused        0        0     0       3        1       -\n',
+    'queue  state   waiting  running  done  failed  workers  oldest  delayed\n' +
+      'a/b    paused        0        0     0       3        1       -        0\n',
   )
   expect(await outputOf('jobs a/b failed')).toMatch(/^3 +1 +\S+Z +\["3"\] +down\\u001b\[2J$/m)
   const first = JSON.parse(await outputOf('jobs a/b failed --json --limit 1'))
@@ -52,6 +53,27 @@ test('an operator pauses, retries all, resumes and clears, and is audited', asyn
   await server.says(/audit: clear by="anonymous" address="127.0.0.1" queue="a\/b" state="done"/)
   const actions = ['pause', 'retryAll', 'resume', 'clear']
   expect(server.stderr.match(/(?<=audit: )\w+/g)).toEqual(actions)
+})
+
+test('an operator sees names, progress and delayed jobs, in pages', async () => {
+  const store = connectStore({ servers: [...cluster.addresses.values()], timeoutMs: 60_000 })
+  onTestFinished(() => store.close())
+  const queue = store.queue('videos')
+  for (const id of ['b', 'c', 'a']) await queue.add(1, { id, delay: '1h' })
+  await queue.add(2, { id: 'now', name: 'cut\u001b' })
+  void queue.work((_, { updateProgress, signal }) => {
+    updateProgress({ percent: 40 })
+    return once(signal, 'abort')
+  })
+  await waitFor('the progress', async () => (await queue.get('now'))?.progress)
+  expect(await outputOf('jobs videos running')).toMatch(
+    /^id +name +attempts +due +progress +input +error\nnow +cut\\u001b +1 +\S+ +{"percent":40} +2/,
+  )
+  expect(JSON.parse(await outputOf('list videos --json')).queues).toMatchObject([{ delayed: 3 }])
+  expect(await run('jobs videos delayed --newest-first --offset 1 --limit 1')).toMatchObject({
+    stdout: expect.stringMatching(/^id +attempts +due +input +error\nc .*\n$/),
+    stderr: expect.stringContaining('--offset 2'),
+  })
 })
 
 test.each([

@@ -1,7 +1,7 @@
 /** The calls of a queue, in simulated time. */
 import { PermanentError } from 'kontiki'
 import {
-  countKeys,
+  countJobs,
   listQueues,
   oldestDueJob,
   QueueKeys,
@@ -122,5 +122,5 @@ test('an operator finds each queue, its workers and its oldest due job', async (
   expect(await oldestDueJob(queue)).toMatchObject({ id: 'low' })
   void ada.queue('a').work(hang)
   await cluster.run(500)
-  expect(await countKeys(queue, ['workers', 'waiting'])).toEqual({ workers: 1, waiting: 2 })
+  expect(await countJobs(queue, ['workers', 'waiting'])).toEqual({ workers: 1, waiting: 2 })
 })

@@ -29,7 +29,7 @@ test('a bad call is refused, and changes nothing', async () => {
     () => queue.add('name', { id: 'data' }, { delay: 1 } as never),
     () => eve.queue('q', { keep: false }).get('a', { wait: 1 }),
     () => queue.get(''),
-    () => all(queue.jobs('delayed' as never)),
+    () => all(queue.jobs('active' as never)),
     () => eve.queue(''),
     () => eve.queue('q', { keep: true as never }),
   ]
@@ -249,6 +249,28 @@ test('a queue writes version 1', async () => {
     [`${prefix}waiting/4/0001000000000000/w`]: undefined,
     [`${prefix}workers/${worker}`]: undefined,
   })
+})
+
+test('names, progress and retention are further fields of the records of version 1', async () => {
+  const { ada, eve, queue } = open()
+  for (const id of ['d', 'f', 'r']) await queue.add(id, { id, name: 'N', keep: 7, keepFailed: 8 })
+  const handle = (id: unknown, { updateProgress }: JobRun) => {
+    updateProgress(50)
+    return id === 'd' ? 'D' : id === 'f' ? Promise.reject('bad') : hang()
+  }
+  void ada.queue('q').work(handle, { attempts: 1 })
+  await queue.get('r', { wait: 2 })
+  const time = expect.any(Number)
+  const named = { lane: 3, time, addedAt: time, name: 'N', progress: 50 }
+  const ended = { ...named, attempt: 1, startedAt: time, finishedAt: time }
+  const own = { keepMs: 7000, keepFailedMs: 8000 }
+  const contents = await contentsOf(eve)
+  expect(['done/d', 'failed/f', 'jobs/r'].map((key) => contents[prefix + key])).toStrictEqual([
+    { ...ended, result: 'D' },
+    { ...ended, ...own, input: 'f', error: 'bad' },
+    { ...named, ...own, attempt: 0, input: 'r' },
+  ])
+  expect(Object.keys(contents)).toHaveLength(5)
 })
 
 test('a dropped result does not read the changes again, which may have been reused', async () => {

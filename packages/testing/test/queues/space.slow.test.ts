@@ -152,6 +152,24 @@ test('cancel, resume and clear work in a full store', async () => {
   expect(await codeOf(eve.put('more', 1))).toBe('ok')
 })
 
+test('a full store is drained, and the jobs with chosen ids keep their names', async () => {
+  const { cluster, bob, queue } = open({ quotaBytes: 256 * 1024 })
+  await cluster.run(1500)
+  const name = 'n'.repeat(256)
+  const jobs = numbers(1000).map((n) => ({ input: undefined, id: `${n}`, name }))
+  await expect(queue.addAll(jobs)).rejects.toThrow('80 % of its quota')
+  const { waiting } = await queue.counts()
+  const handle = (_: unknown, { updateProgress }: JobRun) => {
+    updateProgress('p'.repeat(1000))
+    return 'r'.repeat(1000)
+  }
+  void queue.work(handle, { concurrency: 4 })
+  await cluster.run(60_000)
+  const done = await all(queue.jobs('done'))
+  expect(done.map((job) => job.name)).toEqual(numbers(waiting).map(() => name))
+  await bob.put('session', 1)
+})
+
 const deepError = Object.assign(new Error(), { stack: `Error${'\n    at deep'.repeat(200)}` })
 const failDeeply = () => Promise.reject(deepError)
 const failingOnce = { attempts: 1, onError: () => {} }

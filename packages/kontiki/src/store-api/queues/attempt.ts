@@ -13,6 +13,8 @@ export const blockedWorkerAdvice =
 export interface JobRun<Value = unknown> {
   /** The id of the job. Use it as the idempotency key in other systems. */
   readonly id: string
+  /** The `name` that the job was added with, if any. */
+  readonly name: string | undefined
   /** The number of this attempt, from 1. */
   readonly attempt: number
   /** Push puts and deletions to this list. They are made once, together with the job's success. */
@@ -26,7 +28,16 @@ export interface JobRun<Value = unknown> {
   readonly signal: AbortSignal
   /** Whether this attempt still owns the job. It detects a process pause before `signal` does. */
   readonly isHeld: () => boolean
+  /**
+   * Sets the job's `progress` to a JSON value of at most 1 KiB, and throws for any other value.
+   * Call it as often as you like: the worker stores the latest value at most once a second, and
+   * when the attempt ends.
+   */
+  readonly updateProgress: (progress: unknown) => void
 }
+
+/** The parts of a `JobRun` that an attempt receives from its worker. */
+type RunFacts = Pick<JobRun, 'id' | 'name' | 'attempt' | 'fencingToken' | 'updateProgress'>
 
 /**
  * A handler throws this error to let its job fail without further attempts.
@@ -122,7 +133,7 @@ export class Attempt {
 
   async run(
     handle: (run: JobRun) => unknown,
-    facts: Pick<JobRun, 'id' | 'attempt' | 'fencingToken'>,
+    facts: RunFacts,
     clock: CallClock,
     timeLimitMs: number | null,
   ): Promise<Outcome> {
@@ -156,11 +167,7 @@ export class Attempt {
     }
   }
 
-  #createJobRun({
-    id,
-    attempt,
-    fencingToken,
-  }: Pick<JobRun, 'id' | 'attempt' | 'fencingToken'>): JobRun {
+  #createJobRun({ id, name, attempt, fencingToken, updateProgress }: RunFacts): JobRun {
     const isHeld = (): boolean => {
       this.#handlerChecksAbort = true
       return this.#lease.isValid && this.#interruption === null && this.#resolveOutcome !== null
@@ -173,10 +180,14 @@ export class Attempt {
     }
     return {
       id,
+      name,
       attempt,
       fencingToken,
       changes: [],
       isHeld,
+      updateProgress: (progress) => {
+        if (this.#resolveOutcome !== null) updateProgress(progress)
+      },
       get signal() {
         return signalOf()
       },

@@ -8,6 +8,7 @@ import { quoted } from '../../library/index.ts'
 import type { Operation, TransactionRequest } from '../../store/index.ts'
 import { isTooLarge } from '../connection/pages.ts'
 import { isA, type Outcome, PermanentError, RetryLater } from './attempt.ts'
+import { backoffMsOf } from './backoff.ts'
 import { jobOf } from './jobs.ts'
 import {
   decodeRecord,
@@ -21,14 +22,12 @@ import {
   type Place,
   priorityOf,
   startOfClaim,
+  withProgress,
 } from './layout.ts'
 import { hasValue, put, remove, sizeOf, when } from './requests.ts'
-import { checkValue, delayOf } from './settings.ts'
+import { checkValue, type DoneAttempt, delayOf } from './settings.ts'
 import { messageOf, stackOf } from './stored-errors.ts'
 import type { Worker } from './worker.ts'
-
-/** The backoff stops doubling at this time. */
-const backoffMsMax = 600_000
 
 /** The length of a stored error if the store is nearly full. */
 const shortErrorLength = 40
@@ -77,7 +76,7 @@ export class JobEndings {
   async after(job: ClaimedJob, record: JobRecord, outcome: Outcome): Promise<Ending> {
     if (outcome.kind === 'done') {
       const { result, changes } = outcome
-      const dropReason = this.#worker.retention.done > 0 ? problemOf(result) : undefined
+      const dropReason = this.#keepMsOf(record) > 0 ? problemOf(result) : undefined
       try {
         const operations = this.#worker.encodeChanges(changes)
         return await this.#successTransaction(job, record, { result, dropReason }, operations)
@@ -91,13 +90,21 @@ export class JobEndings {
     return this.#failureTransaction(job, outcome.error, 1, stackOf(outcome.error))
   }
 
+  /** Like `after`, and also records the attempt's last progress unless space is short. */
+  async afterProgress(job: ClaimedJob, progress: Uint8Array, outcome: Outcome): Promise<Ending> {
+    const { isNearlyFull } = await this.#worker.space.allowanceFor(progress.length)
+    const stored = isNearlyFull ? job.stored : withProgress(job.stored, progress)
+    return await this.after({ ...job, stored }, decodeRecord(stored) as JobRecord, outcome)
+  }
+
   /** Passes the error of a failed attempt to `onError`. */
   report({ id, claim, stored }: ClaimedJob, error: unknown, isLast = false): void {
-    const { deletedJobs, keys, report, retention } = this.#worker
-    const { attempt, input } = endedAttemptOf(stored)
-    const failed = withHiddenInput({ attempt, isLast, input })
+    const { deletedJobs, keys, report } = this.#worker
+    const record = decodeRecord(stored)
+    const failed = withHiddenInput({ ...endedAttemptOf(record), isLast })
+    const { attempt } = failed
     const call = () => report(error, id, failed)
-    if (!isLast || retention.failed > 0) return void call()
+    if (!isLast || this.#keepFailedMsOf(record) > 0) return void call()
     const name = keys.root + id
     const deleted = { ...jobOf(id, 'failed', stored, claim), attempt, error: messageOf(error) }
     deletedJobs.set(name, deleted)
@@ -109,7 +116,7 @@ export class JobEndings {
   /** Passes the result of a job that is done to `onDone`, and warns if it was dropped. */
   reportDone({ id, stored }: ClaimedJob, { result, dropReason }: Done): void {
     if (dropReason !== undefined) this.#warnOfDroppedResult(dropReason)
-    this.#worker.reportDone?.(result, id, withHiddenInput(endedAttemptOf(stored)))
+    this.#worker.reportDone?.(result, id, withHiddenInput(endedAttemptOf(decodeRecord(stored))))
   }
 
   /** Lets a job wait again as it is stored, without counting an attempt. */
@@ -147,6 +154,14 @@ export class JobEndings {
     return attempt + 1 >= attempts || isA(PermanentError, error)
   }
 
+  #keepMsOf({ keepMs }: JobRecord): number {
+    return keepMs ?? this.#worker.retention.done
+  }
+
+  #keepFailedMsOf(record: JobRecord | null): number {
+    return record?.keepFailedMs ?? this.#worker.retention.failed
+  }
+
   #postponed(job: ClaimedJob, { lane }: Place, { delay }: RetryLater): Ending {
     const now = Math.ceil(this.#worker.connection.runtime.wallClock())
     const dueMs = typeof delay === 'object' ? delay.getTime() : now + delayOf(delay, now)
@@ -170,16 +185,17 @@ export class JobEndings {
     { result, dropReason }: Done,
     operations: readonly Operation[],
   ): Promise<Ending> {
-    const { connection, retention } = this.#worker
-    const isKept = retention.done > 0
-    const { lane, time, attempt, addedAt } = record
+    const { connection } = this.#worker
+    const wantedMs = this.#keepMsOf(record)
+    const { lane, time, name, progress, addedAt } = record
+    const attempt = record.attempt + 1
     const finishedAt = Math.floor(connection.runtime.wallClock())
-    const stored = isKept && dropReason === undefined ? result : undefined
+    const stored = wantedMs > 0 && dropReason === undefined ? result : undefined
     const times = { addedAt, startedAt: startOfClaim(job.claim), finishedAt }
     const resultError =
       dropReason === undefined ? undefined : shortened(messageOf(dropReason), resultErrorLength)
-    const fields = { lane, time, attempt: attempt + 1, ...times, result: stored, resultError }
-    const { done, keepMs } = await this.#whatToKeep(job, fields, sizeOf(operations))
+    const fields = { lane, time, attempt, name, ...times, progress, result: stored, resultError }
+    const { done, keepMs } = await this.#whatToKeep(job, fields, wantedMs, sizeOf(operations))
     const moved = this.#moveToFinalState(job, 'done', done, keepMs, operations)
     const ending = { ...moved, changes: operations, done: { result, dropReason } }
     if (stored === undefined) return ending
@@ -190,12 +206,12 @@ export class JobEndings {
   }
 
   /** Returns the stored record of a done job, and its lifetime. Both depend on the free space. */
-  async #whatToKeep(job: ClaimedJob, record: JobRecord, changesBytes: number) {
-    const { connection, keys, retention, space } = this.#worker
-    const done = retention.done > 0 ? encodeRecord(record) : noBytes
+  async #whatToKeep(job: ClaimedJob, record: JobRecord, wantedMs: number, changesBytes: number) {
+    const { connection, keys, space } = this.#worker
+    const done = wantedMs > 0 ? encodeRecord(record) : noBytes
     const { keepMs, isNearlyFull } = await space.allowanceFor(done.length + changesBytes)
-    const everything = { done, keepMs: retention.done }
-    if (keepMs >= retention.done || (await space.hasFewDoneJobs(keys, done.length))) {
+    const everything = { done, keepMs: wantedMs }
+    if (keepMs >= wantedMs || (await space.hasFewDoneJobs(keys, done.length))) {
       return everything
     }
     // An id that the program has chosen prevents duplicates, so it stays for the whole time.
@@ -221,29 +237,34 @@ export class JobEndings {
 
   /** `stack` is kept if the job has failed. A crash or a refusal by the store has no useful one. */
   async #failureTransaction(job: ClaimedJob, error: unknown, backoffShare: number, stack?: string) {
-    const { connection, keys, retention, rules, space } = this.#worker
+    const { connection, keys, space } = this.#worker
     const before = decodeRecord(job.stored)
     if (before === null) return this.invalid(job)
+    const keepFailedMs = this.#keepFailedMsOf(before)
     const ended = { attempt: before.attempt + 1, startedAt: startOfClaim(job.claim) }
     const record = { ...before, ...ended, error: messageOf(error) }
     const isLast = this.#isLast(before, error)
     const errorBytes = record.error.length + (isLast ? (stack?.length ?? 0) : 0)
     const bytes = job.stored.length + errorBytes
     const { isNearlyFull } = await space.allowanceFor(bytes)
-    const mayKeepStack = isLast && !isNearlyFull && stack !== undefined && retention.failed > 0
+    const mayKeepStack = isLast && !isNearlyFull && stack !== undefined && keepFailedMs > 0
     const keepsStack = mayKeepStack && (await space.hasRoomForStack(keys, bytes))
     const now = Math.floor(connection.runtime.wallClock())
     if (isLast) {
       if (isNearlyFull) record.error = shortened(record.error, shortErrorLength)
       const failed = encodeRecord({ ...record, ...(keepsStack && { stack }), finishedAt: now })
       // If space is short, store the job without an expiry: expiries count against the quota.
-      const expires = !isNearlyFull || retention.failed <= shortRetentionMs
-      const keepMs = expires ? retention.failed : undefined
+      const expires = !isNearlyFull || keepFailedMs <= shortRetentionMs
+      const keepMs = expires ? keepFailedMs : undefined
       return { ...this.#moveToFinalState(job, 'failed', failed, keepMs), last: { error } }
     }
-    const firstBackoffMs = before.backoffMs ?? rules.backoffMs
-    const doubled = firstBackoffMs * 2 ** Math.min(before.attempt, 30)
-    const backoffMs = Math.min(doubled, Math.max(firstBackoffMs, backoffMsMax))
+    // Decode the record again, because the program's function could change the input.
+    const backoffMs = backoffMsOf(
+      this.#worker,
+      job.id,
+      decodeRecord(job.stored) as JobRecord,
+      error,
+    )
     const place = delayedPlace(priorityOf(record.lane), now + backoffShare * backoffMs)
     const waiting = { ...(isNearlyFull ? before : record), ...place, attempt: record.attempt }
     return this.#waitAgain(job, waiting)
@@ -289,10 +310,10 @@ function problemOf(result: unknown): unknown {
   }
 }
 
-/** Returns the number and the input of the attempt that has run for a stored record. */
-function endedAttemptOf(stored: Uint8Array): { attempt: number; input: unknown } {
-  const record = decodeRecord(stored)
-  return { attempt: (record?.attempt ?? 0) + 1, input: record?.input }
+/** Returns the facts about the attempt that has run for a record, which is null if invalid. */
+function endedAttemptOf(record: JobRecord | null): DoneAttempt {
+  const { attempt = 0, name, input } = record ?? {}
+  return { attempt: attempt + 1, ...(name !== undefined && { name }), input }
 }
 
 /** Otherwise a callback such as `console.error` would write the job's data to the log. */

@@ -6,14 +6,7 @@ import { unescape as decodeName } from 'node:querystring'
 import { concatBytes, noBytes } from '../../base/bytes.ts'
 import { withoutUndefined } from '../../base/options.ts'
 import { Deadline, type OperationSettings, type QuerySettings } from '../../library/index.ts'
-import {
-  defaultRange,
-  type KeyValue,
-  keysWithPrefix,
-  type Operation,
-  type RangeResult,
-  type TransactionRequest,
-} from '../../store/index.ts'
+import type { KeyValue, Operation, RangeResult, TransactionRequest } from '../../store/index.ts'
 import type { StoreConnection } from '../connection/connection.ts'
 import { queuesPrefix } from '../connection/internal-keys.ts'
 import { StoreError } from '../protocol/errors.ts'
@@ -23,7 +16,6 @@ import { retryConflicts } from './conflicts.ts'
 import {
   decodeRecord,
   encodeRecord,
-  type Folder,
   invalidRecord,
   isDelayedLane,
   type JobPriority,
@@ -41,7 +33,6 @@ import {
   present,
   put,
   readPage,
-  readPages,
   readsOf,
   remove,
   type StoreReader,
@@ -61,6 +52,8 @@ export type JobState = (typeof jobStates)[number]
 export interface Job<Input = unknown, Result = unknown> {
   /** Identifies the job in its queue. `add` returns it. */
   readonly id: string
+  /** The `name` that the job was added with. Otherwise absent. */
+  readonly name?: string
   /** The job's state. A job with a delay, or between two attempts, is `waiting`. */
   readonly state: JobState
   /** The number of attempts that have started. */
@@ -71,6 +64,8 @@ export interface Job<Input = unknown, Result = unknown> {
   readonly dueAt: number
   /** Absent when the job is done. */
   readonly input?: Input
+  /** The last value that a handler has passed to `updateProgress`. Otherwise absent. */
+  readonly progress?: unknown
   /** What the handler has returned. */
   readonly result?: Result
   /** Why the job is done without the value that its handler has returned. Otherwise absent. */
@@ -98,9 +93,10 @@ export type QueueReader = QueueAccess<StoreReader>
 
 /** `claim` is that of an attempt which the record does not include yet. */
 export function jobOf(id: string, state: JobState, value: Uint8Array, claim?: Uint8Array): Job {
-  const record = decodeRecord(value) ?? { lane: 3, time: 0, attempt: 0, error: invalidRecord }
+  const invalid: JobRecord = { lane: 3, time: 0, attempt: 0, error: invalidRecord }
+  const record = decodeRecord(value) ?? invalid
   // The job's own settings are not among its public fields.
-  const { lane, time, attempt, attempts, backoffMs, ...rest } = record as JobRecord
+  const { lane, time, attempt, attempts, backoffMs, keepMs, keepFailedMs, ...rest } = record
   const started = state === 'running' ? attempt + 1 : attempt
   const dueAt = Math.floor(time / 1000)
   const shown = withoutUndefined({ ...rest, ...(claim && { startedAt: startOfClaim(claim) }) })
@@ -114,48 +110,16 @@ async function readKeys({ connection, keys }: QueueReader, id: string, settings?
   return { open, claim, done, failed, revision: result.revision }
 }
 
-/** Resolves with a job, or null, and with the store's revision. */
+/** Resolves with a job and its stored record, if it exists, and with the store's revision. */
 export async function readJob(
   queue: QueueReader,
   id: string,
   settings?: QuerySettings,
-): Promise<{ job: Job | null; revision: number }> {
+): Promise<{ job: Job | null; stored: Uint8Array | undefined; revision: number }> {
   const { open, claim, done, failed, revision } = await readKeys(queue, id, settings)
   const state = open ? (claim ? 'running' : 'waiting') : done ? 'done' : 'failed'
-  const record = open ?? done ?? failed
-  return { job: record ? jobOf(id, state, record.value, open && claim?.value) : null, revision }
-}
-
-/** Iterates over waiting jobs in the order of their lanes, and over other jobs by their ids. */
-export async function* listJobs(
-  queue: QueueReader,
-  state: JobState,
-  settings?: QuerySettings,
-): AsyncGenerator<Job, void> {
-  const prefix = queue.keys.of(state)
-  const jobAt = async ({ key, value }: KeyValue): Promise<Job | null> => {
-    const id =
-      state === 'waiting' ? queue.keys.parseWaiting(key).id : textOf(key.subarray(prefix.length))
-    if (state === 'done' || state === 'failed') return jobOf(id, state, value)
-    return (await readJob(queue, id, settings)).job
-  }
-  for await (const page of readPages(queue.connection, prefix, settings)) {
-    for (const job of await Promise.all(page.map(jobAt))) if (job?.state === state) yield job
-  }
-}
-
-/** Counts the keys under some of the queue's prefixes, at one revision, without fetching them. */
-export async function countKeys<Name extends Exclude<Folder, 'jobs'>>(
-  { connection, keys }: QueueReader,
-  folders: readonly Name[],
-  settings?: QuerySettings,
-): Promise<Record<Name, number>> {
-  const ranges = folders.map((folder) => {
-    return { ...defaultRange, keys: keysWithPrefix(keys.of(folder)), countOnly: true }
-  })
-  const counted = readsOf(await connection.ask(when([], ranges), settings))
-  const counts = folders.map((folder, at) => [folder, counted[at]?.count])
-  return Object.fromEntries(counts)
+  const stored = (open ?? done ?? failed)?.value
+  return { job: stored ? jobOf(id, state, stored, open && claim?.value) : null, stored, revision }
 }
 
 /** Resolves with the waiting job that has been due for the longest time; null if none is due. */
@@ -218,8 +182,8 @@ export function retryTransaction(
   const id = textOf(failed.key.subarray(keys.of('failed').length))
   const lane = laneOf(priorityOf(record.lane), false)
   const place = { lane, time: Math.floor(connection.runtime.wallClock()) * 1000 }
-  const { input, addedAt, attempts, backoffMs } = record
-  const again = encodeRecord({ ...place, attempt: 0, input, addedAt, attempts, backoffMs })
+  const { error, stack, progress, startedAt, finishedAt, ...asAdded } = record
+  const again = encodeRecord({ ...asAdded, ...place, attempt: 0 })
   const changes = [
     remove(failed.key),
     put(keys.of('jobs', id), again),

@@ -48,7 +48,9 @@ export function delayedPlace(priority: JobPriority, dueMs: number): Place {
 export interface JobRecord extends Place {
   /** The number of attempts that have ended. */
   readonly attempt: number
+  readonly name?: string | undefined
   readonly input?: unknown
+  readonly progress?: unknown
   readonly result?: unknown
   /** Why a job that is done has no `result`, although its handler has returned one. */
   readonly resultError?: string | undefined
@@ -62,32 +64,42 @@ export interface JobRecord extends Place {
   /** The job's own settings, which override those of the worker. */
   readonly attempts?: number | undefined
   readonly backoffMs?: number | undefined
+  readonly keepMs?: number | undefined
+  readonly keepFailedMs?: number | undefined
 }
 
 export function encodeRecord(record: JobRecord): Uint8Array {
   return Buffer.from(JSON.stringify(record))
 }
 
+/** Returns a valid stored record with another progress, which is JSON. */
+export function withProgress(stored: Uint8Array, progress: Uint8Array): Uint8Array {
+  const record = decodeRecord(stored) as JobRecord
+  return encodeRecord({ ...record, progress: JSON.parse(textOf(progress)) })
+}
+
 /** In the quota, a `done` key with its expiry takes this much more than the keys of its job. */
 const doneKeyExtraBytes = 80
 
-/** The size of a done job's record without its timestamps, and with at most a tiny result. */
-const briefRecordBytes = 96
+/** Returns the size of a done job's record without timestamps, and with at most a tiny result. */
+function briefRecordBytes({ name }: JobRecord): number {
+  return 96 + (name === undefined ? 0 : Buffer.byteLength(JSON.stringify({ name })))
+}
 
 /**
  * Encodes a new job whose id the program has chosen. Spaces reserve the room that the id needs once
  * the job is done, so a backlog that `add` has accepted cannot outgrow the store.
  */
 export function encodeWithRoomForId(record: JobRecord): Uint8Array {
-  return Buffer.from(JSON.stringify(record).padEnd(briefRecordBytes + doneKeyExtraBytes))
+  return Buffer.from(JSON.stringify(record).padEnd(briefRecordBytes(record) + doneKeyExtraBytes))
 }
 
 /** Encodes as much of a done job as fits into the room of its record before, of `freedBytes`. */
 export function encodeWithin(record: JobRecord, freedBytes: number): Uint8Array {
-  const { lane, time, attempt, result, resultError } = record
-  const bytesMax = Math.max(briefRecordBytes, freedBytes - doneKeyExtraBytes)
-  const choices = [record, { lane, time, attempt, result, resultError }].map(encodeRecord)
-  const withoutResult = { lane, time, attempt, resultError: 'the store was nearly full' }
+  const { lane, time, attempt, name, result, resultError } = record
+  const bytesMax = Math.max(briefRecordBytes(record), freedBytes - doneKeyExtraBytes)
+  const choices = [record, { lane, time, attempt, name, result, resultError }].map(encodeRecord)
+  const withoutResult = { lane, time, attempt, name, resultError: 'the store was nearly full' }
   return choices.find(({ length }) => length <= bytesMax) ?? encodeRecord(withoutResult)
 }
 
@@ -107,15 +119,21 @@ export function isGeneratedId(id: string, { addedAt = Number.NaN }: JobRecord): 
   return id.length > idTimeDigits && Math.abs(idMs - addedAt) <= idTimeToleranceMs
 }
 
+function isWholeNumber(value: number): boolean {
+  return Number.isInteger(value) && value >= 0
+}
+
 /** Decodes a job's record. Returns null if the value is invalid. */
 export function decodeRecord(value: Uint8Array): JobRecord | null {
   try {
     const record = JSON.parse(textOf(value)) as JobRecord
-    const { lane, time, attempt, error = '', stack = '', resultError = '' } = record
-    const { addedAt = 0, startedAt = 0, finishedAt = 0, attempts = 0, backoffMs = 0 } = record
-    const numbers = [time, attempt, addedAt, startedAt, finishedAt, attempts, backoffMs]
-    const hasNumbers = numbers.every((one) => Number.isInteger(one) && one >= 0)
-    const hasStrings = [error, stack, resultError].every((one) => typeof one === 'string')
+    const { lane, time, attempt, name = '', error = '', stack = '', resultError = '' } = record
+    const { addedAt = 0, startedAt = 0, finishedAt = 0 } = record
+    const { attempts = 0, backoffMs = 0, keepMs = 0, keepFailedMs = 0 } = record
+    const hasNumbers =
+      [time, attempt, addedAt, startedAt, finishedAt].every(isWholeNumber) &&
+      [attempts, backoffMs, keepMs, keepFailedMs].every(isWholeNumber)
+    const hasStrings = [name, error, stack, resultError].every((one) => typeof one === 'string')
     return hasNumbers && hasStrings && lanes.includes(lane) ? record : null
   } catch {
     return null

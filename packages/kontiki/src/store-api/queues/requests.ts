@@ -4,6 +4,7 @@ import type { QuerySettings } from '../../library/index.ts'
 import {
   type Condition,
   defaultRange,
+  type KeyRange,
   type KeyValue,
   keysWithPrefix,
   type Operation,
@@ -79,30 +80,30 @@ export function readsOf(result: StoreResult): RangeResult[] {
   return result.kind === 'range' ? [result] : []
 }
 
-/** Reads the first keys with a prefix, or those that follow the key `after`. */
+/** Reads the first keys with a prefix or in a range, or those that follow the key `after`. */
 export async function readPage(
   connection: StoreReader,
-  prefix: Uint8Array,
+  within: Uint8Array | KeyRange,
   after: Uint8Array | null,
   limit: number,
   settings?: QuerySettings,
 ): Promise<RangeResult> {
-  const first = after === null ? prefix : concatBytes([after, Uint8Array.of(0)])
-  const keys = { ...keysWithPrefix(prefix), first }
+  const whole = 'kind' in within ? within : keysWithPrefix(within)
+  const keys = after === null ? whole : { ...whole, first: concatBytes([after, Uint8Array.of(0)]) }
   const query = { kind: 'page', keys, revision: 0, limit, keysOnly: false } as const
   const result = await connection.ask(query, settings)
   return result.kind === 'range' ? result : unexpected(result)
 }
 
-/** Reads all keys with a prefix, each page at the current revision, to survive compactions. */
+/** Reads all such keys, each page at the current revision, to survive compactions. */
 export async function* readPages(
   connection: StoreReader,
-  prefix: Uint8Array,
+  within: Uint8Array | KeyRange,
   settings?: QuerySettings,
   pageSize = 100,
 ): AsyncGenerator<readonly KeyValue[], void> {
   for (let after: Uint8Array | null = null; ; ) {
-    const page: RangeResult = await readPage(connection, prefix, after, pageSize, settings)
+    const page: RangeResult = await readPage(connection, within, after, pageSize, settings)
     yield page.entries
     if (!page.more) return
     after = (page.entries.at(-1) as KeyValue).key

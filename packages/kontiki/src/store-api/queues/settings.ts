@@ -1,17 +1,25 @@
 /** The settings and limits of a queue's calls, and their checks. */
 import { types } from 'node:util'
 import { KontikiError } from '../../base/errors.ts'
-import { checkCount, checkNames, OptionError } from '../../base/options.ts'
+import { checkCount, checkNames, checkSwitch, OptionError, shown } from '../../base/options.ts'
 import { parseDuration } from '../../base/quantities.ts'
-import { checkFunction, checkSignal, type ProposeSettings, quoted } from '../../library/index.ts'
+import {
+  checkFunction,
+  checkSignal,
+  type ProposeSettings,
+  type QuerySettings,
+  queryOptions,
+  quoted,
+} from '../../library/index.ts'
 import { jsonCodec } from '../../state-machine/index.ts'
 import { checkUnit, secondsOf } from '../connection/durations.ts'
 import type { StoreCondition, StoreOperation } from '../keys/keyspace.ts'
-import type { JobPriority } from './layout.ts'
+import type { JobState } from './jobs.ts'
+import type { JobPriority, JobRecord } from './layout.ts'
 
 /**
- * Settings of `store.queue`. Each job is kept by the settings of the worker that finishes it, so
- * they have no effect on `add`.
+ * Settings of `store.queue`. A job without its own `keep` or `keepFailed` is kept by the settings
+ * of the worker that finishes it, so they have no effect on `add`.
  */
 export interface QueueSettings {
   /**
@@ -28,6 +36,8 @@ export interface QueueSettings {
 export interface JobSettings<Value = unknown> extends ProposeSettings {
   /** No job is added while one with this id is waiting, running or done. Default: a new id. */
   readonly id?: string | undefined
+  /** The kind of the job, such as `welcome`. The handler receives it. Default: no name. */
+  readonly name?: string | undefined
   /**
    * Replaces the job with this `id`, whatever its state. If that job is running, the new input runs
    * after its attempt has ended. Default: false.
@@ -41,6 +51,10 @@ export interface JobSettings<Value = unknown> extends ProposeSettings {
   readonly attempts?: number | undefined
   /** The delay before this job's second attempt. Default: the `backoff` of the worker. */
   readonly backoff?: number | string | undefined
+  /** How long this job is kept when it is done. Default: the `keep` of the worker's queue. */
+  readonly keep?: number | string | false | undefined
+  /** How long this job is kept if it fails. Default: the `keepFailed` of the worker's queue. */
+  readonly keepFailed?: number | string | false | undefined
   /** The job is added only if all of these conditions hold. */
   readonly if?: readonly StoreCondition<Value>[] | undefined
   /** Puts and deletions that are made in the transaction that adds the job. */
@@ -51,6 +65,8 @@ export interface JobSettings<Value = unknown> extends ProposeSettings {
 export type FailedAttempt = {
   /** The number of the attempt, from 1. */
   readonly attempt: number
+  /** The name of the job, if it has one. */
+  readonly name?: string
   /** Whether this report is the one with which the job has become `failed`. */
   readonly isLast: boolean
   /** The input of the job; undefined if its stored record is not valid. It is not enumerable. */
@@ -62,9 +78,21 @@ export type FailedAttempt = {
 export interface DoneAttempt<Input = unknown> {
   /** The number of the attempt, from 1. */
   readonly attempt: number
+  /** The name of the job, if it has one. */
+  readonly name?: string
   /** The input of the job. It is not enumerable. */
   readonly input: Input
 }
+
+/**
+ * Returns the delay after a failed attempt: seconds, or a text such as `500ms`. It receives the
+ * number of that attempt, from 1, its error, and the job. It must not be async.
+ */
+export type Backoff<Input = unknown> = (
+  attempt: number,
+  error: unknown,
+  job: { readonly id: string; readonly name: string | undefined; readonly input: Input },
+) => number | string
 
 /** Settings of `queue.work`. Times are seconds, or texts such as `500ms` and `5m`. */
 // biome-ignore lint/suspicious/noExplicitAny: plain `WorkSettings` must fit those of every queue
@@ -75,9 +103,10 @@ export interface WorkSettings<Input = any, Result = any> {
   readonly attempts?: number | undefined
   /**
    * The delay before the second attempt. It then doubles, up to 10 minutes. A longer delay stays
-   * constant. Default: `5s`.
+   * constant. A function returns each delay instead. If it fails, `onError` receives the reason,
+   * and the default applies. Default: `5s`.
    */
-  readonly backoff?: number | string | undefined
+  readonly backoff?: number | string | Backoff<Input> | undefined
   /** The worker loses its jobs after this many seconds without contact. Default: `10s`. */
   readonly ttl?: number | string | undefined
   /** After this time, the signal of a handler aborts and its attempt fails. Default: no limit. */
@@ -106,6 +135,34 @@ export interface FinishedJobsSettings {
   readonly signal?: AbortSignal | undefined
 }
 
+/**
+ * A state, or a part of the `waiting` jobs. Each of those is either `due` or `delayed`. The
+ * `retrying` jobs are the delayed ones that have had a failed attempt.
+ */
+export type JobFilter = JobState | 'due' | 'delayed' | 'retrying'
+
+/** Settings of `queue.jobs`. */
+export interface ListJobsSettings extends QuerySettings {
+  /** How many jobs to skip. Default: 0. */
+  readonly offset?: number | undefined
+  /** The most jobs to return. Default: all. */
+  readonly limit?: number | undefined
+  /**
+   * Begins with the job that has reached its state last. Otherwise waiting jobs are sorted by their
+   * priority, and other jobs by their id. Default: false.
+   */
+  readonly newestFirst?: boolean | undefined
+}
+
+/** Settings of `queue.counts`. */
+export interface CountJobsSettings<State extends JobFilter = JobFilter> extends QuerySettings {
+  /**
+   * What to count. `retrying` reads each delayed job, so it is slow if there are very many.
+   * Default: `waiting`, `running`, `done` and `failed`.
+   */
+  readonly states?: readonly State[] | undefined
+}
+
 /** Settings of `queue.get`. */
 export interface GetJobSettings {
   /** Waits at most this long until the job is done or has failed. Needs `keep`. Default: 0. */
@@ -115,10 +172,12 @@ export interface GetJobSettings {
 }
 
 const valueBytesMax = 64 * 1024
+const progressBytesMax = 1024
 const nameBytesMax = 256
 const changesMax = 100
 const concurrencyMax = 1000
 const daysMax = 3650
+const defaultBackoffSeconds = 5
 
 /** Returns the milliseconds of a time in seconds, or of a text such as `500ms`. */
 export function millisecondsOf(option: string, given: unknown): number {
@@ -140,7 +199,7 @@ export function delayOf(delay: number | string | Date, nowMs: number): number {
   throw new OptionError('delay', `must be a valid date within ${daysMax} days; it is ${delay}`)
 }
 
-/** Whether a value can be the name of a queue, or the id of a job. */
+/** Whether a value can be the name of a queue, or the id or the name of a job. */
 export function isIdentifier(given: unknown): boolean {
   const isText = typeof given === 'string' && given !== '' && !/\p{Surrogate}/u.test(given)
   return isText && Buffer.byteLength(given) <= nameBytesMax
@@ -157,13 +216,33 @@ export function checkChoice(option: string, given: unknown, choices: readonly un
   throw new OptionError(option, `must be one of ${choices.join(', ')}; it is ${quoted(given)}`)
 }
 
+export function checkListSettings(settings: ListJobsSettings): void {
+  checkNames('jobs', settings, ['offset', 'limit', 'newestFirst', ...queryOptions])
+  const { offset = 0, limit, newestFirst } = settings
+  if (!Number.isSafeInteger(offset) || offset < 0) {
+    throw new OptionError('offset', `must be a whole number from 0 up; it is ${shown(offset)}`)
+  }
+  if (limit !== undefined) checkCount('limit', limit)
+  checkSwitch('newestFirst', newestFirst)
+}
+
 const json = jsonCodec()
 
 /** Throws unless a value can be the input or the result of a job. */
 export function checkValue(what: 'input' | 'result', value: unknown): void {
-  const { length } = json.encode(value)
-  if (length <= valueBytesMax) return
-  const problem = `the ${what} has ${length} bytes as JSON, but the limit is ${valueBytesMax}`
+  encodeUpTo(valueBytesMax, what, value)
+}
+
+/** Returns the JSON of a job's progress. Throws if it cannot be stored. */
+export function encodeProgress(value: unknown): Uint8Array {
+  if (value === undefined) throw new OptionError('progress', 'must be a JSON value, such as 50')
+  return encodeUpTo(progressBytesMax, 'progress', value)
+}
+
+function encodeUpTo(bytesMax: number, what: string, value: unknown): Uint8Array {
+  const bytes = json.encode(value)
+  if (bytes.length <= bytesMax) return bytes
+  const problem = `the ${what} has ${bytes.length} bytes as JSON, but the limit is ${bytesMax}`
   throw new KontikiError('TOO_LARGE', 'notApplied', `${problem}: store large data elsewhere`)
 }
 
@@ -180,9 +259,25 @@ export type Retention = Readonly<Record<'done' | 'failed', number>>
 export function retentionOf(settings: QueueSettings): Retention {
   checkNames('queue', settings, ['keep', 'keepFailed'])
   const { keep = '1h', keepFailed = '7d' } = settings
+  return { done: keepMsOf('keep', keep), failed: keepMsOf('keepFailed', keepFailed) }
+}
+
+function keepMsOf(option: string, given: unknown): number {
+  return given === false ? 0 : millisecondsOf(option, given)
+}
+
+/** Returns the settings that a job stores, because they override those of its worker. */
+export function ownSettingsOf(settings: JobSettings): Partial<JobRecord> {
+  const { attempts, backoff, keep, keepFailed } = settings
+  if (attempts !== undefined) checkCount('attempts', attempts)
+  if (typeof backoff === 'function') {
+    throw new OptionError('backoff', 'of a job is stored, so pass a function to work instead')
+  }
   return {
-    done: keep === false ? 0 : millisecondsOf('keep', keep),
-    failed: keepFailed === false ? 0 : millisecondsOf('keepFailed', keepFailed),
+    attempts,
+    backoffMs: backoff === undefined ? undefined : millisecondsOf('backoff', backoff),
+    keepMs: keep === undefined ? undefined : keepMsOf('keep', keep),
+    keepFailedMs: keepFailed === undefined ? undefined : keepMsOf('keepFailed', keepFailed),
   }
 }
 
@@ -191,6 +286,8 @@ export interface WorkerConfig {
   readonly concurrency: number
   readonly attempts: number
   readonly backoffMs: number
+  /** The program's function, which replaces `backoffMs` unless it fails. */
+  readonly backoff: Backoff | null
   readonly ttlSeconds: number
   readonly timeLimitMs: number | null
   readonly graceMs: number
@@ -199,7 +296,9 @@ export interface WorkerConfig {
 export function workerConfigOf(settings: WorkSettings): WorkerConfig {
   const times = ['backoff', 'ttl', 'timeLimit', 'grace']
   checkNames('work', settings, ['concurrency', 'attempts', ...times, 'signal', 'onError', 'onDone'])
-  const { concurrency = 1, attempts = 5, backoff = 5, ttl = 10, timeLimit, grace = 0 } = settings
+  const { concurrency = 1, attempts = 5, ttl = 10, timeLimit, grace = 0 } = settings
+  const { backoff = defaultBackoffSeconds } = settings
+  const isFunction = typeof backoff === 'function'
   checkCount('concurrency', concurrency)
   if (concurrency > concurrencyMax) {
     throw new OptionError('concurrency', `must be at most ${concurrencyMax}; it is ${concurrency}`)
@@ -213,7 +312,8 @@ export function workerConfigOf(settings: WorkSettings): WorkerConfig {
   return {
     concurrency,
     attempts,
-    backoffMs: millisecondsOf('backoff', backoff),
+    backoffMs: millisecondsOf('backoff', isFunction ? defaultBackoffSeconds : backoff),
+    backoff: isFunction ? backoff : null,
     ttlSeconds: secondsOf('ttl', ttl),
     timeLimitMs,
     graceMs: millisecondsOf('grace', grace),

@@ -35,6 +35,7 @@ import {
   workerOfClaim,
 } from './layout.ts'
 import { warnOfOverruns } from './overruns.ts'
+import { ProgressWriter } from './progress.ts'
 import { recoverJobs } from './recovery.ts'
 import {
   absent,
@@ -50,6 +51,7 @@ import {
   writtenAt,
 } from './requests.ts'
 import { isClosed } from './sending.ts'
+import { encodeProgress } from './settings.ts'
 import type { Worker } from './worker.ts'
 
 /** How long an aborted handler may run. `close` waits longer than this plus `outcomesTimeoutMs`. */
@@ -84,6 +86,7 @@ export class Shift {
   readonly #workerKey: Uint8Array
   readonly #endings: JobEndings
   readonly #groups: TransactionGroups
+  readonly #progress: ProgressWriter
   readonly #runningSlots = new Set<Promise<void>>()
   readonly #claims = new Set<Claim>()
   /** The claims that may be in the store. Each is removed once its job's outcome is stored. */
@@ -106,6 +109,7 @@ export class Shift {
     this.#endings = new JobEndings(worker)
     const isAlive = [present(this.#workerKey)]
     this.#groups = new TransactionGroups(worker, isAlive, this.#endController.signal)
+    this.#progress = new ProgressWriter(worker, isAlive, this.#endController.signal)
     onAbort(lease.signal, () => this.#abortShift(lease.signal.reason))
   }
 
@@ -328,14 +332,22 @@ export class Shift {
     // Return the job unstarted if the shift has stopped while the claim was pending.
     if (this.#backlog === null) claim.attempt.interrupt({ kind: 'returned', error: null })
     const attempt = record.attempt + 1
+    let progress: Uint8Array | undefined
+    const updateProgress = (value: unknown): void => {
+      progress = encodeProgress(value)
+      this.#progress.update(job, progress)
+    }
     const runHandler = async (span?: Span): Promise<Ending> => {
       const outcome = await claim.attempt.run(
         (run) => handle(record.input, run),
-        { id: job.id, attempt, fencingToken: revision },
+        { id: job.id, name: record.name, attempt, fencingToken: revision, updateProgress },
         connection.runtime,
         rules.timeLimitMs,
       )
-      const ending = await this.#endings.after(job, record, outcome)
+      this.#progress.forget(job)
+      const ending = await (progress === undefined
+        ? this.#endings.after(job, record, outcome)
+        : this.#endings.afterProgress(job, progress, outcome))
       if (span !== undefined) reportOutcome(span, outcome, ending)
       return ending
     }

@@ -8,8 +8,8 @@ import { quotaShares } from '../../store/index.ts'
 import type { StoreConnection } from '../connection/connection.ts'
 import { StoreError } from '../protocol/errors.ts'
 import { unexpected } from '../protocol/requests.ts'
-import { countKeys } from './jobs.ts'
 import type { QueueKeys } from './layout.ts'
+import { countJobs } from './listing.ts'
 import { adviceOnSpace, typicalRecordSize } from './survey.ts'
 
 /** `add` is refused once the data, not counting history, exceeds this fraction of the quota. */
@@ -144,6 +144,12 @@ export class StoreSpace {
     return (await this.#sizeWithJob(keys, 'failed', bytes)) < stackSharesMax.queue * quotaBytes
   }
 
+  /** Whether progress of this size may be stored. It mostly adds history, so that counts too. */
+  async hasRoomForProgress(bytes: number): Promise<boolean> {
+    await this.allowanceFor(bytes)
+    return this.#stats.bytes + this.#writtenBytes <= quotaShareMax * this.#stats.quotaBytes
+  }
+
   /** Adds a job of this size to the estimate for its queue and state, and returns the sum. */
   #sizeWithJob(keys: QueueKeys, state: FinalState, bytes: number): Promise<number> {
     const atMs = this.#connection.runtime.now()
@@ -159,7 +165,7 @@ export class StoreSpace {
 
   async #estimateSize(keys: QueueKeys, state: FinalState): Promise<number> {
     const queue = { connection: this.#connection, keys }
-    const count = (await countKeys(queue, [state]))[state]
+    const count = (await countJobs(queue, [state]))[state]
     return count * ((await typicalRecordSize(queue, state)) + jobOverheadBytes)
   }
 

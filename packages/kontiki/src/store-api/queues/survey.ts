@@ -3,7 +3,6 @@ import { counted } from '../../base/counted.ts'
 import { printable } from '../../base/printable.ts'
 import { quoted } from '../../library/index.ts'
 import {
-  countKeys,
   isPaused,
   type JobState,
   jobStates,
@@ -12,6 +11,7 @@ import {
   type QueueReader,
 } from './jobs.ts'
 import { type Folder, QueueKeys } from './layout.ts'
+import { countJobs } from './listing.ts'
 import { readPage, type StoreReader } from './requests.ts'
 
 /** The most queues in a survey, which reads them in the order of their names. */
@@ -20,6 +20,8 @@ const surveyedQueuesMax = 100
 export interface QueueFigures extends Readonly<Record<JobState | 'workers', number>> {
   readonly name: string
   readonly isPaused: boolean
+  /** How many of the waiting jobs are not due yet. */
+  readonly delayed: number
   /** The waiting job that has been due for the longest time. */
   readonly oldest: { readonly id: string; readonly dueForMs: number } | null
 }
@@ -38,7 +40,7 @@ export async function surveyQueues(connection: StoreReader, only?: string): Prom
   const rows: QueueFigures[] = []
   for (const name of names.slice(0, surveyedQueuesMax)) {
     const queue = { connection, keys: new QueueKeys(name) }
-    const counts = await countKeys(queue, [...jobStates, 'workers'])
+    const counts = await countJobs(queue, [...jobStates, 'delayed', 'workers'])
     const job = counts.waiting === 0 ? null : await oldestDueJob(queue)
     const now = connection.runtime.wallClock()
     const oldest = job && { id: job.id, dueForMs: Math.max(0, now - job.dueAt) }
