@@ -122,6 +122,27 @@ test('an upsert gives an instance the key of the row that it has updated', async
   await withoutHooks({ returning: false })
 })
 
+test('an upsert corrects each column of a composite key', async () => {
+  const { sequelize } = open(new Copy().db)
+  const Seat = sequelize.define('seat', {
+    hall: { type: Sequelize.STRING, primaryKey: true, unique: 'guest' },
+    code: { type: Sequelize.UUID, primaryKey: true, defaultValue: Sequelize.UUIDV4, field: 'c' },
+    at: { type: Sequelize.DATE, primaryKey: true },
+    guest: { type: Sequelize.STRING, unique: 'guest' },
+    note: Sequelize.STRING,
+  })
+  await sequelize.sync()
+  const seat = (guest: string, at: number) => ({ hall: 'h', guest, at: new Date(at), note: '' })
+  const seats = [await Seat.create(seat('a', 1))]
+  seats.push((await Seat.upsert(seat('a', 1), { conflictFields: ['hall', 'guest'] }))[0])
+  const updating = { updateOnDuplicate: ['note'] }
+  seats.push(...(await Seat.bulkCreate([seat('b', 2), seat('a', 3)], updating)))
+  for (const one of seats) {
+    const row = await Seat.findOne({ where: { guest: one.guest } })
+    expect(one.where()).toEqual(row.where())
+  }
+})
+
 test('an insert that can ignore a parent stores no child without one', async () => {
   const { User, Post, names } = await openBlog()
   const options = { include: [Post], ignoreDuplicates: true }

@@ -4,6 +4,7 @@
  * keeps a key that it has sent, such as a new UUID, if another row was updated instead. Such an
  * insert gets a RETURNING clause.
  */
+import { types } from 'node:util'
 import { refusal } from '../../engine/errors.ts'
 import type { Table } from '../../engine/values.ts'
 import {
@@ -21,9 +22,8 @@ interface Options {
   readonly returning?: unknown
   readonly include?: readonly Include[]
   readonly model?: {
-    readonly primaryKeyAttributes: readonly string[]
-    readonly primaryKeyAttribute: string
-    readonly primaryKeyField: string
+    /** The attributes of the primary key. */
+    readonly primaryKeys: Attributes
   }
   readonly instance?: Instance
   /** Set here for a bulk insert, unless the program has turned the hooks off. */
@@ -61,15 +61,16 @@ export interface Hooks {
 interface Counters {
   readonly lastID: unknown
   readonly changes: number
-  readonly ids?: readonly unknown[]
+  /** For each row, its id, and then the columns of `unsureKeyOf`. */
+  readonly ids?: readonly (readonly unknown[])[]
 }
 
 const returnedId = 'kontiki_id'
 
 export function countersOf({ columns, rows, changes, lastInsertRowid }: Table): Counters {
   if (columns[0] !== returnedId) return { lastID: Number(lastInsertRowid), changes }
-  const ids = rows.flat().map((id) => (typeof id === 'bigint' ? withoutBigint(id) : id))
-  return { lastID: ids.at(-1) ?? null, changes, ids }
+  const ids = rows.map((row) => row.map((id) => (typeof id === 'bigint' ? withoutBigint(id) : id)))
+  return { lastID: ids.at(-1)?.[0] ?? null, changes, ids }
 }
 
 /** A key beyond 2^53 becomes a text, because as a number it could be that of another row. */
@@ -86,55 +87,71 @@ export function reportOwnIds(sequelize: Hooks & { readonly dialect: Dialect }): 
   })
   const generator = dialect.queryGenerator
   const original = (): QueryGenerator => Object.getPrototypeOf(generator)
-  const returning = (sql: string, field: string): string =>
-    `${sql.replace(/;$/, '')} RETURNING ${generator.quoteIdentifier(field)} AS ${returnedId};`
+  const returning = (sql: string, idField: string, options?: Options): string => {
+    const id = `${generator.quoteIdentifier(idField)} AS ${returnedId}`
+    const key = unsureKeyOf(options).map(({ field }) => generator.quoteIdentifier(field))
+    return `${sql.replace(/;$/, '')} RETURNING ${[id, ...key].join(', ')};`
+  }
   generator.insertQuery = (table, row, columns, options) => {
     const insert = original().insertQuery.call(generator, table, row, columns, options)
-    const idField = mayConflict(options) ? (idFieldOf(columns) ?? unsureKeyOf(options)) : undefined
-    return idField === undefined ? insert : { ...insert, query: returning(insert.query, idField) }
+    const idField = mayConflict(options) ? idFieldOf(columns, options) : undefined
+    if (idField === undefined) return insert
+    return { ...insert, query: returning(insert.query, idField, options) }
   }
   generator.bulkInsertQuery = (table, rows, options, columns) => {
     const sql = original().bulkInsertQuery.call(generator, table, rows, options, columns)
-    const idField = idFieldOf(columns) ?? unsureKeyOf(options)
+    const idField = idFieldOf(columns, options)
     if (idField === undefined || !options?.model) return sql
     options.insertedRows = { count: rows.length, idField }
     const ownIds = rows.filter((row) => (row[idField] ?? null) !== null).length
-    const hasUnsureIds = ownIds > 0 && unsureKeyOf(options) !== undefined
+    const hasUnsureIds = ownIds > 0 && unsureKeyOf(options).length > 0
     if (!options.insertedInstances) checkWithoutHooks(options, hasUnsureIds, ownIds < rows.length)
     const canCount = ownIds === rows.length ? !hasUnsureIds : ownIds === 0 && !mayConflict(options)
-    return canCount ? sql : returning(sql, idField)
+    return canCount ? sql : returning(sql, idField, options)
   }
   dialect.Query = class extends dialect.Query {
     override _handleQueryResponse(statement: Counters, ...rest: unknown[]): unknown {
       const response = super._handleQueryResponse(statement, ...rest)
       const { changes, ids } = statement
       const { insertedRows } = this.options
-      if (ids) correctKeys(this.options, ids)
+      const isCorrected = ids !== undefined && correctKeys(this.options, ids)
       if (insertedRows === undefined) return response
-      if (changes !== insertedRows.count) return [[], changes]
-      return ids ? [ids.map((id) => ({ [insertedRows.idField]: id })), changes] : response
+      if (isCorrected || changes !== insertedRows.count) return [[], changes]
+      return ids ? [ids.map(([id]) => ({ [insertedRows.idField]: id })), changes] : response
     }
   }
 }
 
-/** Returns the column of the primary key, if an upsert can update a row with another key. */
-function unsureKeyOf({ model, updateOnDuplicate, upsertKeys }: Options = {}): string | undefined {
-  if (!updateOnDuplicate || model?.primaryKeyAttributes.length !== 1) return undefined
-  return upsertKeys?.includes(model.primaryKeyField) ? undefined : model.primaryKeyField
+/** Returns the columns of the primary key in which the row that an upsert updates can differ. */
+function unsureKeyOf(options: Options = {}): { name: string; field: string }[] {
+  const { model, updateOnDuplicate, upsertKeys } = options
+  if (!updateOnDuplicate || !model) return []
+  const key = Object.entries(model.primaryKeys).map(([name, { field }]) => ({ name, field }))
+  return key.filter(({ field }) => !upsertKeys?.includes(field))
 }
 
-/** Sequelize would not replace a key that an instance already has. */
-function correctKeys(options: Options, ids: readonly unknown[]): void {
-  const { model, instance, insertedInstances: instances = instance ? [instance] : [] } = options
-  if (!model || unsureKeyOf(options) === undefined || ids.length !== instances.length) return
-  for (const [at, { dataValues }] of instances.entries())
-    dataValues[model.primaryKeyAttribute] = ids[at]
+/** Replaces the keys that instances already have, unlike Sequelize. Returns whether it has. */
+function correctKeys(options: Options, ids: NonNullable<Counters['ids']>): boolean {
+  const { instance, insertedInstances: instances = instance ? [instance] : [] } = options
+  const key = unsureKeyOf(options)
+  if (key.length === 0 || ids.length !== instances.length) return false
+  for (const [row, { dataValues }] of instances.entries()) {
+    for (const [at, { name }] of key.entries())
+      dataValues[name] = withTypeOf(dataValues[name], ids[row]?.[at + 1])
+  }
+  return true
+}
+
+/** SQLite stores a date as a string, and a boolean as a number. */
+function withTypeOf(sent: unknown, stored: unknown): unknown {
+  if (types.isDate(sent)) return new Date(stored as string)
+  return typeof sent === 'boolean' ? Boolean(stored) : stored
 }
 
 /** Only a hook shows the instances of a bulk insert. */
 function checkWithoutHooks(options: Options, hasUnsureIds: boolean, lacksIds: boolean): void {
-  const types = options.include?.map(({ association }) => association.associationType) ?? []
-  if (options.ignoreDuplicates && lacksIds && types.some((type) => type !== 'BelongsTo'))
+  const kinds = options.include?.map(({ association }) => association.associationType) ?? []
+  if (options.ignoreDuplicates && lacksIds && kinds.some((kind) => kind !== 'BelongsTo'))
     throw ignoredParentError()
   if (!hasUnsureIds || options.returning === false) return
   const advice = 'leave that option out, or pass returning: false and use none of the ids'
@@ -147,6 +164,7 @@ function mayConflict(options?: Options): boolean {
 }
 
 /** The query interface passes null for an insert without an instance. */
-function idFieldOf(columns?: Attributes | null): string | undefined {
-  return Object.values(columns ?? {}).find((column) => column.autoIncrement)?.field
+function idFieldOf(columns?: Attributes | null, options?: Options): string | undefined {
+  const generated = Object.values(columns ?? {}).find((column) => column.autoIncrement)
+  return (generated ?? unsureKeyOf(options)[0])?.field
 }
