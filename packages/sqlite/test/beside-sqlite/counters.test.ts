@@ -120,13 +120,41 @@ test('a write of its own cannot use the rowid of an earlier one', async () => {
   expect(await copy.rows('SELECT link FROM t WHERE id IN (42, 51, 71)')).toEqual([[50], [70]])
 })
 
+test('a batch, transaction or procedure cannot use the rowid of an earlier one', async () => {
+  const child = 'INSERT INTO counts VALUES (last_insert_rowid())'
+  const update = 'UPDATE items SET name = name'
+  const link = { 1: (tx: Transaction) => tx.run(child) }
+  const copy = new SimulatedCopy({ migrations: tables, procedures: { link } })
+  const { db } = copy
+  const uses = [
+    () => db.batch([{ sql: child }, { sql: insert }]),
+    () => db.batch([{ sql: update }, { sql: child }]),
+    () => db.transaction((tx) => tx.run(child)),
+    () => db.transaction((tx) => tx.get('SELECT last_insert_rowid()')),
+    () => db.call('link'),
+  ]
+  for (const use of uses) {
+    await db.run(insert)
+    await expect(use()).rejects.toThrow('last_insert_rowid() before the first insert')
+  }
+  expect(await copy.rows('SELECT * FROM counts')).toEqual([])
+  await copy.write(update, 'SELECT changes(), last_insert_rowid()')
+  await copy.write("INSERT INTO items SELECT 'a' WHERE 0", `${record} RETURNING 1`, child)
+  copy.features = copy.features.filter((name) => name !== revision6)
+  await copy.write(child)
+  expect(await copy.rows('SELECT * FROM counts')).toEqual([[0], [1], [0]])
+})
+
 test('before the sixth revision, a transaction warns of the rowid beside FTS4', async () => {
   const warnings = collectWarnings()
   const copy = new SimulatedCopy({ migrations: tables })
   copy.features = copy.features.filter((name) => name !== revision6)
   const { db } = copy
   const write = () =>
-    db.transaction((tx) => tx.run('INSERT INTO counts SELECT last_insert_rowid()'))
+    db.transaction(async (tx) => {
+      await tx.run(insert)
+      await tx.run('INSERT INTO counts SELECT last_insert_rowid()')
+    })
   await write()
   await db.run('CREATE VIRTUAL TABLE words USING fts4(text)')
   await db.transaction((tx) => tx.run(insert))

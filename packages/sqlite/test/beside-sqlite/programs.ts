@@ -1,8 +1,6 @@
 /** A list of statements, the ways to run it on Kontiki, and its outcome. */
-import { needsEarlierInsert } from '../../src/engine/counters.ts'
 import { SqlError } from '../../src/engine/errors.ts'
 import type { Procedures, Transaction } from '../../src/engine/procedures.ts'
-import { isRead } from '../../src/engine/sql-text.ts'
 import type { Database, Table } from '../../src/index.ts'
 import type { RandomStatement } from './random-sql.ts'
 
@@ -55,10 +53,7 @@ export function runProgram(db: Database, program: Program): Promise<Outcome> {
 }
 
 async function resultsOf(db: Database, { kind, statements }: Program): Promise<unknown[]> {
-  // Only a batch may begin with a write whose last_insert_rowid() is 0.
-  const needsBatch = statements.some(({ sql }) => needsEarlierInsert(sql) && !isRead(sql))
-  if (kind === 'batch' || (kind === 'statement' && needsBatch))
-    return (await db.tables(statements)).map(resultOf)
+  if (kind === 'batch') return (await db.tables(statements)).map(resultOf)
   if (kind === 'procedure') {
     const results = await db.call<Table[]>('runAll', [statements])
     return results.map((one) => resultOf({ ...one, rows: one.rows.map(Object.values) }))

@@ -1,6 +1,7 @@
 /** Plain SQLite, whose results Kontiki must have. */
 import type { Random } from 'kontiki/internal/base/random.js'
 import { onTestFinished } from 'vitest'
+import { needsEarlierInsert } from '../../src/engine/counters.ts'
 import { type Driver, openDriver } from '../../src/engine/driver.ts'
 import { deterministicError } from '../../src/engine/errors.ts'
 import { isInteractive, type Kind, type Outcome, type Program, resultOf } from './programs.ts'
@@ -30,17 +31,20 @@ export class Reference {
     const statements: RandomStatement[] = []
     const keptFailures = isInteractive(kind) || length === 1 ? 0.3 : 0.2 / length
     let followsRowChange = false
+    let followsInsert = false
     generator.readSchema(this.driver)
     this.#begin()
     while (statements.length < length && this.driver.inTransaction()) {
       const statement = generator.next({ kind, followsRowChange })
       if (this.#isUnreliable(statement.sql)) continue
+      if (!followsInsert && needsEarlierInsert(statement.sql)) continue
       const changesBefore = this.#totalChanges()
       try {
         this.#runOne(statement, kind)
         if (this.#totalChanges() - changesBefore > rowsPerStatementMax) break
         statements.push(statement)
         followsRowChange = isRowChange(statement.sql)
+        followsInsert ||= /^(INSERT|REPLACE)/.test(statement.sql)
         if (/^(CREATE|ALTER|DROP|ROLLBACK)/.test(statement.sql)) generator.readSchema(this.driver)
       } catch (error) {
         if (this.driver.inTransaction() && !random.chance(keptFailures)) continue
