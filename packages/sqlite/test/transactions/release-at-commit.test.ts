@@ -52,14 +52,25 @@ test("a client's next callback begins after its caller has seen the commit", asy
   expect(events).toEqual(['committed', 'next callback'])
 })
 
-test('the holder keeps the lock for its second attempt after a conflict', async () => {
+test('the next holder reads a commit whose rowid has changed since its trial', async () => {
   const { leader, clock, tx } = await open()
-  // This changes the rowid of the insert, so the first commit fails.
   await leader.write("INSERT INTO t VALUES ('ahead')")
   const next = leader.db.transaction((one) => one.get(texts))
   await clock.sleep(1)
   await tx.commit()
   expect(await next).toEqual({ texts: 'ahead,first' })
+})
+
+// A holder of the previous release commits again after a conflict of its counters.
+test('a holder whose commit has a conflict keeps the lock until it leaves', async () => {
+  const { leader, clock, tx } = await open()
+  await tx.get(texts)
+  await leader.write("INSERT INTO t VALUES ('ahead')")
+  const refused = expect(tx.commit()).rejects.toMatchObject({ code: 'CONFLICT' })
+  const next = leader.db.transaction((one) => one.get(texts))
+  expect(await clock.timeOf(next)).toBeGreaterThanOrEqual(200)
+  expect(await next).toEqual({ texts: 'ahead' })
+  await refused
 })
 
 test("another transaction's commit does not release the lock", async () => {
