@@ -17,7 +17,7 @@ describe('takeSnapshot', () => {
     const admin = three.admin()
     await three.waitFor('it to have all', () => three.machines.get(asked.id)?.value === 20)
     const { lastApplied } = asked.status()
-    const taken = await admin.takeSnapshot(asked.address)
+    const taken = await admin.takeSnapshot(asked.id)
     expect(taken).toMatchObject({ kind: 'snapshot', id: asked.id })
     expect(taken.snapshotIndex).toBeGreaterThanOrEqual(lastApplied)
     expect(asked.status().snapshotIndex).toBe(taken.snapshotIndex)
@@ -26,6 +26,13 @@ describe('takeSnapshot', () => {
     expect(await admin.takeSnapshot(asked.address)).toEqual(taken)
     await three.close(asked.id)
     expect((await three.open(asked.id)).status().snapshotIndex).toBe(taken.snapshotIndex)
+  })
+
+  test('refuses a name that no member has', async () => {
+    const admin = (await Cluster.start(1)).admin()
+    const error = await failureOf(admin.takeSnapshot('x'))
+    expect(error).toMatchObject({ code: 'REFUSED', outcome: 'notApplied' })
+    expect(error.message).toContain('x is not a member: the members are')
   })
 
   test('reports the address if no server answers there', async () => {
