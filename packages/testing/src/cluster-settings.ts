@@ -72,6 +72,11 @@ export interface UncheckedClusterSettings<Command, Query, Result, Answer> {
    */
   readonly faults?: boolean
   /**
+   * Adds, removes and replaces members at random, until `settle` or `close` is called. The cluster
+   * grows by at most two members, and does not shrink below three. Default: false.
+   */
+  readonly memberChanges?: boolean
+  /**
    * Each time this many entries have been applied, the servers' snapshots are taken, compared, and
    * restored. Default: 16. Infinity: never.
    */
@@ -101,7 +106,7 @@ function snapshotsOn(id: ServerId): GivenSnapshotOptions {
 }
 
 /** Simulated servers cost time and memory, and a cluster rarely needs more voters than this. */
-const clusterServersMax = 9
+export const clusterServersMax = 9
 
 /** Default timeout in simulated time: long enough for several elections under faults. */
 export const clusterTimeoutMs = 30_000
@@ -128,6 +133,7 @@ export function testClusterOptions<Command, Query, Result, Answer>(
     snapshots: snapshotDefaults,
   })
   checkSwitch('faults', settings.faults)
+  checkSwitch('memberChanges', settings.memberChanges)
   const { stateMachine, codecs, seed = 1, timeoutMs = clusterTimeoutMs, faults } = settings
   if (!Number.isSafeInteger(servers) || servers < 1 || servers > clusterServersMax) {
     const problem = `must be a whole number from 1 to ${clusterServersMax}; it is ${servers}`
@@ -162,6 +168,7 @@ const settingNames = Object.keys({
   codecs: 0,
   seed: 0,
   faults: 0,
+  memberChanges: 0,
   snapshotEveryEntries: 0,
   timeoutMs: 0,
   trace: 0,

@@ -42,7 +42,7 @@ export interface SimulatedCluster<
 > {
   /** The seed of this run. */
   readonly seed: number | string
-  /** The names of all servers: `s1`, `s2`, and so on. */
+  /** The names of the members, with any server that is being added: `s1`, `s2`, and so on. */
   readonly serverIds: readonly ServerId[]
   /** The simulated time, in milliseconds since the cluster was opened. */
   readonly nowMs: number
@@ -63,7 +63,10 @@ export interface SimulatedCluster<
    * disk.
    */
   crash(id: ServerId, how?: 'power' | 'kill'): void
-  /** Starts the server with the data on its disk. A running server is crashed first. */
+  /**
+   * Starts the server with the data on its disk. A running server is crashed first. A removed
+   * server stays down.
+   */
   restart(id: ServerId): void
   /** Suspends the server's process until `resume`. */
   pause(id: ServerId): void
@@ -77,6 +80,17 @@ export interface SimulatedCluster<
   partition(...groups: readonly (readonly string[])[]): void
   /** Ends all partitions. */
   heal(): void
+  /**
+   * Starts a server with an empty disk, and makes it a voter. Resolves with its name.
+   *
+   * Changes of the members run one after another. If a call rejects with `TIMEOUT`, its change
+   * continues, and `settle` waits for it.
+   */
+  addServer(): Promise<ServerId>
+  /** Removes a member, and then stops its server. A leader transfers its leadership first. */
+  removeServer(id: ServerId): Promise<void>
+  /** Replaces a member, which may be down, by a new server. Resolves with the new name. */
+  replaceServer(id: ServerId): Promise<ServerId>
   /** Lets the given simulated time pass. */
   run(ms: number): Promise<void>
   /**
@@ -85,8 +99,8 @@ export interface SimulatedCluster<
    */
   until(condition: () => boolean, timeoutMs?: number): Promise<void>
   /**
-   * Ends all faults, starts stopped servers, waits until all servers have applied the same log, and
-   * compares their state machines.
+   * Ends all faults, starts stopped servers, completes any change of the members, waits until all
+   * servers have applied the same log, and compares their state machines.
    */
   settle(): Promise<void>
   /** Stops the cluster. Operations in progress fail with the code `CLOSED`. */

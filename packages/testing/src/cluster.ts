@@ -14,6 +14,7 @@ import type { ServerStatus } from 'kontiki/internal/replica'
 import { featuresToActivate, type StateMachine } from 'kontiki/internal/state-machine'
 import { type ClusterSettings, clusterTimeoutMs, testClusterOptions } from './cluster-settings.ts'
 import { ClusterError, type SimulatedCluster, seedAndTime } from './cluster-types.ts'
+import { MemberChanges, type WantedChange } from './member-changes.ts'
 import { RandomFaults, TestCluster, type TestClusterOptions } from './sim/index.ts'
 import { SimulatedFiles } from './simulated-files.ts'
 import { ProcessRuntime, untrackedWaits } from './simulated-program.ts'
@@ -24,7 +25,6 @@ export class Cluster<Command, Query, Result, Answer>
   implements SimulatedCluster<Command, Query, Result, Answer>
 {
   readonly seed: number | string
-  readonly serverIds: readonly ServerId[]
   /** Makes the servers compare the contents of their databases. */
   compareDatabases: () => Promise<void> = async () => {}
   readonly #world: TestCluster
@@ -35,6 +35,8 @@ export class Cluster<Command, Query, Result, Answer>
   readonly #faults: RandomFaults | null
   /** Callbacks that reject the pending `run`, `until` and `settle` calls on a close or failure. */
   readonly #pendingWaits = new Set<(error: Error) => void>()
+  /** Created at the first change, because it takes random numbers from the seed. */
+  #memberChanges: MemberChanges | null = null
   #failure: ClusterError | null = null
   #isClosed = false
 
@@ -53,14 +55,18 @@ export class Cluster<Command, Query, Result, Answer>
       ...additions,
       openFiles: this.#openFiles,
     })
-    this.serverIds = this.#world.servers.map(({ id }) => id)
     this.#operations = new Operations(
       this.#clientThatAdvancesTime(),
       codecsOf(settings.codecs),
       true,
     )
     this.#faults = settings.faults === true ? new RandomFaults(this.#world) : null
+    if (settings.memberChanges === true) this.#changes().startRandomChanges()
     this.#checkForFailure()
+  }
+
+  get serverIds(): readonly ServerId[] {
+    return this.#world.servers.map(({ id }) => id)
   }
 
   get nowMs(): number {
@@ -103,7 +109,7 @@ export class Cluster<Command, Query, Result, Answer>
   restart(id: ServerId): void {
     const server = this.#server(id)
     if (server.isUp) server.crash('power')
-    if (!this.#isClosed) server.start()
+    if (!this.#isClosed && this.#world.servers.includes(server)) server.start()
     this.#checkForFailure()
   }
 
@@ -126,6 +132,18 @@ export class Cluster<Command, Query, Result, Answer>
 
   heal(): void {
     this.#world.heal()
+  }
+
+  async addServer(): Promise<ServerId> {
+    return (await this.#changeMembers({ adds: true })) as ServerId
+  }
+
+  async removeServer(id: ServerId): Promise<void> {
+    await this.#changeMembers({ adds: false, leaving: this.#server(id) })
+  }
+
+  async replaceServer(id: ServerId): Promise<ServerId> {
+    return (await this.#changeMembers({ adds: true, leaving: this.#server(id) })) as ServerId
   }
 
   run(ms: number): Promise<void> {
@@ -159,18 +177,19 @@ export class Cluster<Command, Query, Result, Answer>
   }
 
   async #settle(): Promise<void> {
-    const { servers } = this.#world
     this.#faults?.end()
+    this.#memberChanges?.endRandomChanges()
     this.heal()
-    for (const server of servers) {
+    for (const server of this.#world.servers) {
       if (!server.isUp) this.restart(server.id)
       if (server.isPaused) server.resume()
     }
     await this.until(() => {
+      if (this.#memberChanges?.isPending === true) return false
       const { leader } = this
       return leader !== null && this.#haveServersSettled() && !this.#awaitsActivation(leader)
     })
-    for (const server of servers) server.look()
+    for (const server of this.#world.servers) server.look()
     this.#checkForFailure()
     if (this.#failure !== null) throw this.#failure
   }
@@ -179,6 +198,7 @@ export class Cluster<Command, Query, Result, Answer>
     if (!this.#isClosed) {
       this.#isClosed = true
       this.#faults?.end()
+      this.#memberChanges?.endRandomChanges()
       this.#world.client.fail('CLOSED', 'the cluster was closed')
       for (const { id } of this.#world.servers) this.#server(id).crash('kill')
       const closed = new KontikiError('CLOSED', 'notApplied', 'the cluster was closed')
@@ -216,6 +236,29 @@ export class Cluster<Command, Query, Result, Answer>
   /** Makes `stamps` take its timestamps and random seeds from this cluster. */
   supply(stamps: SimulatedStamps): void {
     stamps.world = this.#world
+  }
+
+  #changes(): MemberChanges {
+    this.#memberChanges ??= new MemberChanges(this.#world, this.#time)
+    return this.#memberChanges
+  }
+
+  /** Lets time pass until the change is complete. Resolves with the name of any new server. */
+  async #changeMembers(wanted: WantedChange): Promise<ServerId | undefined> {
+    const { timeoutMs } = this.#world.options.client
+    let added: ServerId | undefined
+    await this.#waitInSimulatedTime((done) => {
+      const changes = this.#changes()
+      changes.run(wanted).then((id) => {
+        added = id
+        done(null)
+      }, done)
+      this.#world.later(timeoutMs, () => {
+        const problem = `the members have not changed within ${timeoutMs} ms: ${changes.progress}`
+        done(new KontikiError('TIMEOUT', 'unknown', `${problem} ${this.#seedAndTime()}`))
+      })
+    })
+    return added
   }
 
   /** Whether all servers support a feature that the leader has not activated yet. */

@@ -4,7 +4,7 @@
  */
 import type { Random } from 'kontiki/internal/base/random.js'
 import type { Milliseconds } from 'kontiki/internal/raft'
-import type { TestCluster } from './test-cluster.ts'
+import type { TestCluster, TestServer } from './test-cluster.ts'
 
 /** The mean time between two faults. It allows for about two or three elections. */
 const meanFaultIntervalMs = 1500
@@ -37,19 +37,26 @@ export class RandomFaults {
 
   #injectFault(): void {
     const { servers } = this.#cluster
-    const well = servers.filter((server) => server.isUp && !server.isPaused)
+    const victims = servers.filter((server) => isWell(server) && this.#canSpare(server))
     if (servers.length > 1 && this.#random.chance(0.3)) {
       this.#partition()
-    } else if (2 * (well.length - 1) > servers.length) {
-      const victim = this.#random.pick(well)
+    } else if (victims.length > 0) {
+      const victim = this.#random.pick(victims)
       const pauses = this.#random.chance(0.3)
       if (pauses) victim.pause()
       else victim.crash(this.#random.chance(0.5) ? 'power' : 'kill')
       this.#later(this.#random.between(50, 3000), () => {
         if (pauses && victim.isPaused) victim.resume()
-        if (!pauses && !victim.isUp) victim.start()
+        if (!pauses && !victim.isUp && this.#cluster.servers.includes(victim)) victim.start()
       })
     }
+  }
+
+  /** Whether a majority runs without this server, before and after a change of the members. */
+  #canSpare(server: TestServer): boolean {
+    return this.#cluster.memberSets().every((members) => {
+      return 2 * members.filter((one) => one !== server && isWell(one)).length > members.length
+    })
   }
 
   #partition(): void {
@@ -64,4 +71,8 @@ export class RandomFaults {
       if (!this.#isOver) action()
     })
   }
+}
+
+function isWell(server: TestServer): boolean {
+  return server.isUp && !server.isPaused
 }

@@ -113,9 +113,10 @@ export class TestServer extends SimHost {
     const { id } = this
     const { raft, service, snapshots, snapshotsOn, client, makeMachine } = world.options
     const machine = makeMachine(id)
+    const isInitial = world.configuration.addresses.has(id)
     const plan = {
       id,
-      start: 'bootstrap',
+      start: isInitial ? 'bootstrap' : 'join',
       clusterId: '',
       rebuild: false,
       segmentBytes,
@@ -135,8 +136,11 @@ export class TestServer extends SimHost {
     }
     return {
       plan,
-      servers: world.configuration.addresses,
-      data: { ...this.openData(process, plan, random), isNewCluster: this.lives === 1 },
+      servers: isInitial ? world.configuration.addresses : new Map([[id, this.address]]),
+      data: {
+        ...this.openData(process, plan, random),
+        isNewCluster: isInitial && this.lives === 1,
+      },
       clientDialer: world.connections.clientDialer(process),
       emit: (name, event) => this.program?.emit(name, event),
       observer: {
