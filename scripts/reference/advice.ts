@@ -113,7 +113,7 @@ const storageError: Advice = {
     impossible.`,
   IDENTITY_MISMATCH:
     'The directory belongs to another server. Check `dataDir` or `storage`, and `id`.',
-  OTHER_MACHINE: `The directory has the data of
+  OTHER_MACHINE: `The directory or the storage has the data of
     [another kind of state machine](../operations/troubleshooting.md#another-state-machine).`,
   FORMAT_UNKNOWN: 'A later release of Kontiki wrote the directory. Start that release.',
   FULL: 'The disk has no space, or the process may open no more files. Make room, and start again.',
@@ -305,7 +305,7 @@ export const serverWarnings: Advice = {
     before the restart.`,
   SNAPSHOT_CONCURRENT: `Commands wait while a slow or large snapshot is copied to memory.
     [Avoid or accept the wait](machines.md#your-own-snapshot).`,
-  OTHER_MACHINE: `The leader runs
+  OTHER_MACHINE: `The leader, or with \`openReplica\` any other member, runs
     [another kind of state machine](../operations/troubleshooting.md#another-state-machine).`,
   OVERLOADED: overload,
   UNUSABLE_MEMBER: 'The name or address of a member cannot be used. Remove that member.',

@@ -12,6 +12,8 @@ export type {
   CheckStorageSettings,
   KontikiReplica,
   LogRecord,
+  MachineReplica,
+  MachineReplicaSettings,
   MemoryNetwork,
   RecoveredLog,
   RecoverSettings,

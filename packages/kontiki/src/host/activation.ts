@@ -3,8 +3,6 @@
  * docs/decisions/0014-new-features-are-activated-by-the-log.md, and for migrations in
  * docs/decisions/0050-a-migration-is-tried-at-its-entry.md.
  */
-import type { ClientCore } from '../client/index.ts'
-import type { ClusterMember } from '../member/index.ts'
 import { leaderIdOf, type Term } from '../raft/index.ts'
 import { failure, type Replica, type Reply } from '../replica/index.ts'
 import {
@@ -15,10 +13,9 @@ import {
   isFeatureListed,
 } from '../state-machine/index.ts'
 import { type ClientRequestMessage, requestOf, responseTo } from '../wire/index.ts'
-import type { AskStatus } from './comparison.ts'
+import type { ActivatingHost, ActivatingMember, ActivationParts } from './activation-parts.ts'
 import { leadershipRequest } from './leadership-request.ts'
 import type { MigrationTrials } from './migration-trials.ts'
-import type { HostParts } from './parts.ts'
 
 /** The features of each member, with the leader's first; null if a member has not answered. */
 type Answers = readonly (FeatureStatus | null)[]
@@ -43,18 +40,11 @@ const rollbackCheckMs = 900
 /** An entry without effect. Its response shows that all earlier requests have been applied. */
 const barrierRequest = requestOf('closeSession', 1, { clientId: 0 })
 
-interface ActivatingHost {
-  readonly member: ClusterMember
-  readonly client: ClientCore
-  readonly statusOf: AskStatus
-  readonly leadsWithOldState: boolean
-}
-
 export class Activator {
   readonly #host: ActivatingHost
-  readonly #member: ClusterMember
+  readonly #member: ActivatingMember
   readonly #trials: MigrationTrials
-  readonly #parts: HostParts
+  readonly #parts: ActivationParts
   readonly #requestLeadership: () => void
   #pause: WritePause | null = null
   #nextCheckAt = -Infinity
@@ -62,7 +52,7 @@ export class Activator {
   #fullyAppliedTerm: Term | null = null
   #isRelayingQuery = false
 
-  constructor(host: ActivatingHost, trials: MigrationTrials, parts: HostParts) {
+  constructor(host: ActivatingHost, trials: MigrationTrials, parts: ActivationParts) {
     this.#host = host
     this.#member = host.member
     this.#trials = trials
@@ -129,14 +119,6 @@ export class Activator {
     return leads && this.#parts.migration?.isPending !== true ? replica : null
   }
 
-  /** Whether this process has bootstrapped the cluster as an initial member, without any data. */
-  get #hasBootstrapped(): boolean {
-    const { founders, incarnation } = this.#member.presence
-    const { backup, record, isNewCluster } = this.#parts.data
-    const hasStartedEmpty = isNewCluster ?? (backup === null && record === null)
-    return hasStartedEmpty && (founders ?? []).some((one) => one.incarnation === incarnation)
-  }
-
   /** Whether a request is a command that an old rule would apply, if it entered the log now. */
   #awaitsEstablished({ kind }: ClientRequestMessage): boolean {
     return kind === 'clientRequest' && Boolean(this.#parts.plan.machine.features?.lacking.length)
@@ -156,7 +138,7 @@ export class Activator {
     if (features.unused.some((name) => isFeatureListed(name, lacked))) return true
     // Until the leader has applied its whole log, it cannot tell whether a feature is unused.
     const term = this.#leader?.state.currentTerm
-    return term !== undefined && term !== this.#fullyAppliedTerm && !this.#hasBootstrapped
+    return term !== undefined && term !== this.#fullyAppliedTerm && !this.#host.hasBootstrapped
   }
 
   /** Sends the leader a query that needs an inactive feature, so that the leader activates it. */
@@ -251,7 +233,7 @@ export class Activator {
   #propose(replica: Replica, all: Answers, agreed: Activation | null, used: string[]): boolean {
     const { features } = this.#parts.plan.machine
     const answers = all.filter((one) => one !== null)
-    const isFirstProgram = this.#hasBootstrapped
+    const isFirstProgram = this.#host.hasBootstrapped
     const activation = features && activationOf(features, { answers, agreed, used, isFirstProgram })
     if (!activation) return false
     this.#fullyAppliedTerm = null

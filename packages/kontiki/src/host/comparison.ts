@@ -1,4 +1,5 @@
 /** Detects a leader that runs another kind of state machine than this server. */
+import type { ClientCore } from '../client/index.ts'
 import type { ClusterMember } from '../member/index.ts'
 import type { ServerId } from '../raft/index.ts'
 import type { ServerStatus } from '../replica/index.ts'
@@ -10,6 +11,26 @@ export type AskStatus = (
   address: string,
   done: (status: ServerStatus | null) => void,
 ) => void
+
+const statusTimeoutMs = 1000
+
+/** Returns the function that asks for a status through a member's own client. */
+export function askingStatus(client: ClientCore, defer: (callback: () => void) => void): AskStatus {
+  return (id, address, done) => {
+    client.call('status', {}, { address, timeoutMs: statusTimeoutMs }, (result) => {
+      const status = result.error === null ? parseStatus(result.json) : null
+      defer(() => done(status?.id === id ? status : null))
+    })
+  }
+}
+
+function parseStatus(json: string): ServerStatus | null {
+  try {
+    return JSON.parse(json)
+  } catch {
+    return null
+  }
+}
 
 /** Returns a function that compares this server with a leader, once for each new leader. */
 export function leaderComparison(

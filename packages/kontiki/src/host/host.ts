@@ -26,7 +26,7 @@ import { StorageError } from '../storage/index.ts'
 import { Activator } from './activation.ts'
 import { prepareToClose } from './closing.ts'
 import { ClusterClock } from './cluster-clock.ts'
-import { type AskStatus, leaderComparison } from './comparison.ts'
+import { type AskStatus, askingStatus, leaderComparison } from './comparison.ts'
 import { handleDeparture } from './departure.ts'
 import { Forwarding } from './forwarding.ts'
 import { LocalChannel } from './local-channel.ts'
@@ -40,7 +40,7 @@ import { emittingServerEvents } from './replica-events.ts'
 import { Warnings } from './warnings.ts'
 import { WriteSpace } from './write-space.ts'
 
-/** The interval of the regular check, which is also the timeout of its requests to members. */
+/** The interval of the regular check. */
 const checkEveryMs = 1000
 
 export class Host {
@@ -51,6 +51,7 @@ export class Host {
   readonly elsewhere: OpenChannel
   /** The server's own client. It reaches this server without the network. */
   readonly client: ClientCore
+  readonly statusOf: AskStatus
   /** The wall-clock time on which the members agree. */
   readonly wallClock: ClusterClock
   readonly releases: PeerReleases
@@ -112,6 +113,7 @@ export class Host {
     })
     this.elsewhere = this.#forwarding.over(restrictToCluster(proven, this.member))
     this.client = this.#createClient()
+    this.statusOf = askingStatus(this.client, parts.defer)
     this.#compareWithLeader = leaderComparison(this.member, this.statusOf, (problem) => {
       this.#onLeaderMismatch(problem)
     })
@@ -137,6 +139,14 @@ export class Host {
   get leadsWithOldState(): boolean {
     const state = this.member.replica?.state
     return state?.role.kind === 'leader' && this.#appliedTerm < state.currentTerm
+  }
+
+  /** Whether this process has bootstrapped the cluster as an initial member, without any data. */
+  get hasBootstrapped(): boolean {
+    const { founders, incarnation } = this.member.presence
+    const { backup, record, isNewCluster } = this.#parts.data
+    const hasStartedEmpty = isNewCluster ?? (backup === null && record === null)
+    return hasStartedEmpty && (founders ?? []).some((one) => one.incarnation === incarnation)
   }
 
   /** Starts the server. A failure during this call sets `failure`, and emits no `error`. */
@@ -167,13 +177,6 @@ export class Host {
   /** See {@link whenReady}. */
   ready(timeoutMs: Milliseconds, done: ReadyCallback, missingVoterMs?: Milliseconds): Cancel {
     return whenReady(this, this.#parts, { timeoutMs, missingVoterMs }, done)
-  }
-
-  readonly statusOf: AskStatus = (id, address, done) => {
-    this.client.call('status', {}, { address, timeoutMs: checkEveryMs }, (result) => {
-      const status = result.error === null ? parseStatus(result.json) : null
-      this.#parts.defer(() => done(status?.id === id ? status : null))
-    })
   }
 
   readonly warn = (code: string, text: string): void => {
@@ -343,13 +346,5 @@ export class Host {
       const remedy = 'let it join again with the program of the cluster and an empty directory'
       this.fail(new StorageError('OTHER_MACHINE', `${problem}; ${remedy}`))
     } else this.warn('OTHER_MACHINE', `${problem}; run one program on both`)
-  }
-}
-
-function parseStatus(json: string): ServerStatus | null {
-  try {
-    return JSON.parse(json)
-  } catch {
-    return null
   }
 }

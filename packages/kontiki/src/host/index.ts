@@ -1,12 +1,15 @@
 /** The logic of one server, with all I/O behind ports. `openServer` and the simulator run it. */
 
+export { Activator } from './activation.ts'
+export type { ActivatingMember, ActivationParts } from './activation-parts.ts'
+export { type AskStatus, askingStatus } from './comparison.ts'
 export { damagedPagesIn } from './damaged-pages.ts'
 export type { ServerEvents } from './events.ts'
 export { Host } from './host.ts'
 export { LocalChannel } from './local-channel.ts'
 export type { MachineKind } from './machine-kinds.ts'
 export { isOtherDefinition, kindOfDefinition, kindOfServer, machineKinds } from './machine-kinds.ts'
-export { failureThresholdMs } from './migration-trials.ts'
+export { failureThresholdMs, MigrationTrials } from './migration-trials.ts'
 export { missingMembersText } from './missing-members.ts'
 export type { HostDiscovery, HostParts, HostPlan, ServerGuard } from './parts.ts'
 export { whyNotReady, whyReplayIsPending } from './readiness.ts'

@@ -2,18 +2,13 @@
  * A leader of release 0.10.0 activates an established feature only at its first use, and only while
  * all members answer. If one is down, a member of this release takes over, and activates them.
  */
-import type { ClientCore } from '../client/index.ts'
-import type { ClusterMember } from '../member/index.ts'
 import type { AdminQuestion } from '../wire/index.ts'
-import type { AskStatus } from './comparison.ts'
+import type { ActivatingHost, ActivatingMember } from './activation-parts.ts'
 
 const transferTimeoutMs = 2000
 
 /** Returns the function that a follower calls regularly while established features are lacking. */
-export function leadershipRequest(
-  member: ClusterMember,
-  host: { readonly client: ClientCore; readonly statusOf: AskStatus },
-): () => void {
+export function leadershipRequest(member: ActivatingMember, host: ActivatingHost): () => void {
   return () => {
     const { id, leaderId, leaderAddress: address, notCurrent, voters, versions } = member.status()
     if (leaderId === null || address === null) return

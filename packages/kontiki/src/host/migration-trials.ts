@@ -4,12 +4,11 @@
  * activates no version whose migration fails on another member.
  */
 import { StepQueue, type Steps } from '../base/steps.ts'
-import type { ClusterMember } from '../member/index.ts'
 import type { Milliseconds } from '../raft/index.ts'
 import { readBarrier } from '../replica/index.ts'
 import type { Activation, FeatureStatus, MigrationTrial } from '../state-machine/index.ts'
 import { clientQueryRequest } from '../wire/index.ts'
-import type { HostParts } from './parts.ts'
+import type { ActivatingMember, ActivationParts } from './activation-parts.ts'
 
 type TrialFailures = readonly (readonly [MigrationTrial, problem: string])[]
 
@@ -25,15 +24,15 @@ const pauseToTrialRatio = 50
 const barrierRequest = clientQueryRequest(1, 'linearizable', readBarrier)
 
 export class MigrationTrials {
-  readonly #member: ClusterMember
-  readonly #parts: HostParts
+  readonly #member: ActivatingMember
+  readonly #parts: ActivationParts
   readonly #queue: StepQueue
   #failedMigrations: NonNullable<FeatureStatus['failedMigrations']> | null = null
   #failingSince: Milliseconds | null = null
   #hasCaughtUp = false
   #cancelTimer = (): void => {}
 
-  constructor(member: ClusterMember, parts: HostParts) {
+  constructor(member: ActivatingMember, parts: ActivationParts) {
     this.#member = member
     this.#parts = parts
     this.#queue = new StepQueue((step) => parts.clock.soon(step))

@@ -21,10 +21,15 @@ function copyIfBytes(bytes: Uint8Array): Uint8Array {
 export function machineWithCopiedBytes(machine: ByteMachine, hasCodecs: boolean): ByteMachine {
   const restore: ByteMachine['restore'] = (chunks) =>
     machine.restore(Array.from(chunks, copyIfBytes))
-  if (!hasCodecs) return { ...machine, restore }
-  return {
+  const inSteps = machine.restoreInSteps
+  const restoring: ByteMachine = {
     ...machine,
     restore,
+    ...(inSteps && { restoreInSteps: (chunks) => inSteps(Array.from(chunks, copyIfBytes)) }),
+  }
+  if (!hasCodecs) return restoring
+  return {
+    ...restoring,
     apply: (command, context) => copyIfBytes(machine.apply(copyIfBytes(command), context)),
     query: (query) => copyIfBytes(machine.query(query)),
   }

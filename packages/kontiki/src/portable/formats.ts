@@ -12,6 +12,30 @@ import { StorageError } from '../storage/index.ts'
 
 const version = 1
 
+/**
+ * The version of the state and the messages of a member with `defineMachine`. The layout is that of
+ * version 1. A member with the other kind of state machine would misread the commands.
+ */
+const definedMachineVersion = 2
+
+interface MachineKind {
+  /** Whether the state machine is from `defineMachine`. Default: false. */
+  readonly isDefinedMachine?: boolean | undefined
+}
+
+function versionOf({ isDefinedMachine }: MachineKind): number {
+  return isDefinedMachine ? definedMachineVersion : version
+}
+
+function isKnownVersion(given: number): boolean {
+  return given === version || given === definedMachineVersion
+}
+
+/** Returns the setting of `openReplica` that takes this kind of state machine. */
+export function settingOfMachine({ isDefinedMachine }: MachineKind): 'machine' | 'stateMachine' {
+  return isDefinedMachine ? 'machine' : 'stateMachine'
+}
+
 /** A shared writer, because a new one would grow and copy its bytes for each record. */
 const writer = new ByteWriter()
 
@@ -21,7 +45,7 @@ function clearedWriter(): ByteWriter {
 }
 
 /** All that a member stores beside its log and the content of its snapshot. */
-export interface StoredState {
+export interface StoredState extends MachineKind {
   readonly id: string
   readonly clusterId: string
   /** A random number that identifies this storage. */
@@ -46,7 +70,7 @@ export interface StoredState {
 }
 
 export function encodeState(state: StoredState): Uint8Array {
-  clearedWriter().byte(version).text(state.id).text(state.clusterId)
+  clearedWriter().byte(versionOf(state)).text(state.id).text(state.clusterId)
   writer.number(state.incarnation).number(state.starts).number(state.cluster).bytes(state.initial)
   writer.number(state.currentTerm).text(state.votedFor ?? '')
   writer.number(state.deletingFrom).byte(state.slot)
@@ -69,6 +93,7 @@ export function decodeState(bytes: Uint8Array): StoredState {
   }
   const reader = openVerifiedReader(bytes, "the value of 'state'")
   const state = {
+    isDefinedMachine: bytes[0] === definedMachineVersion,
     id: reader.text(),
     clusterId: reader.text(),
     incarnation: reader.number(),
@@ -136,7 +161,7 @@ function openVerifiedReader(bytes: Uint8Array, what: string): ByteReader {
     throw damaged(`${what} has a wrong checksum`)
   }
   const reader = new ByteReader(content)
-  if (reader.byte() === version) return reader
+  if (isKnownVersion(reader.byte())) return reader
   throw new StorageError('FORMAT_UNKNOWN', `${what} was written by a later release of Kontiki`)
 }
 
@@ -151,6 +176,7 @@ const messageKinds = ['raft', 'request', 'response', 'hello', 'welcome', 'supers
 
 export interface Envelope
   extends IncarnationClaim,
+    MachineKind,
     Pick<StoredState, 'clusterId' | 'cluster' | 'starts'> {
   readonly kind: (typeof messageKinds)[number]
   readonly from: string
@@ -171,7 +197,7 @@ export function runIdOf(member: Pick<StoredState, 'incarnation' | 'starts'>): nu
 const magic = 0xfb
 
 export function encodeEnvelope(message: Envelope): Uint8Array {
-  clearedWriter().byte(magic).byte(version)
+  clearedWriter().byte(magic).byte(versionOf(message))
   writer.byte(messageKinds.indexOf(message.kind)).text(message.from).text(message.to)
   writer.text(message.clusterId).number(message.cluster)
   writer.number(message.incarnation).number(message.starts)
@@ -183,7 +209,8 @@ export function encodeEnvelope(message: Envelope): Uint8Array {
 /** Returns null unless the bytes are exactly one message. */
 export function decodeEnvelope(bytes: Uint8Array): Envelope | null {
   const reader = new ByteReader(bytes)
-  const kind = reader.byte() === magic && reader.byte() === version && messageKinds[reader.byte()]
+  const isKnown = reader.byte() === magic && isKnownVersion(reader.byte())
+  const kind = isKnown && messageKinds[reader.byte()]
   if (!kind) return null
   const message = {
     kind,
@@ -198,6 +225,7 @@ export function decodeEnvelope(bytes: Uint8Array): Envelope | null {
     expected: reader.number(),
     run: reader.number(),
     payload: reader.bytes(),
+    isDefinedMachine: bytes[1] === definedMachineVersion,
   }
   return reader.isComplete && Number.isSafeInteger(runIdOf(message)) ? message : null
 }

@@ -2,7 +2,13 @@
  * What a program implements for `openReplica`, and what it gets. These interfaces never change:
  * see docs/decisions/0070-a-storage-and-a-transport-of-bytes.md.
  */
-import type { Listener, OperationSettings, ProposeSettings, QuerySettings } from '../calls/index.ts'
+import type {
+  Listener,
+  MachineCalls,
+  OperationSettings,
+  ProposeSettings,
+  QuerySettings,
+} from '../calls/index.ts'
 import type { ServerEvents } from '../host/index.ts'
 import type { ServerStatus } from '../replica/index.ts'
 import type { MembersAnswer } from '../wire/index.ts'
@@ -81,7 +87,8 @@ export interface KontikiReplica<
   query(query: Query, settings?: QuerySettings): Promise<Answer>
   /**
    * Resolves when the cluster executes commands, and this member has checked its replay. Waits
-   * without limit by default.
+   * without limit by default. Rejects with `MIGRATION_FAILED` if a migration of `defineMachine`
+   * fails on the current state.
    */
   ready(settings?: OperationSettings): Promise<void>
   /**
@@ -114,3 +121,7 @@ export interface KontikiReplica<
    */
   close(): Promise<void>
 }
+
+/** A running member whose state machine was defined with `defineMachine`. */
+export type MachineReplica<Commands, Queries> = Omit<KontikiReplica, 'propose' | 'query'> &
+  MachineCalls<Commands, Queries>

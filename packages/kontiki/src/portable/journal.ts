@@ -23,6 +23,7 @@ import {
   encodeState,
   incompleteCopy,
   type StoredState,
+  settingOfMachine,
 } from './formats.ts'
 import type { ReplicaStorage } from './interfaces.ts'
 
@@ -61,7 +62,7 @@ export class Journal {
   /** `identity` is used only if the storage is empty. Otherwise `open` reads the stored one. */
   constructor(
     storage: ReplicaStorage,
-    identity: Pick<StoredState, 'id' | 'clusterId' | 'incarnation'>,
+    identity: Pick<StoredState, 'id' | 'clusterId' | 'incarnation' | 'isDefinedMachine'>,
   ) {
     this.#storage = storage
     const nothing = { currentTerm: 0, votedFor: null, deletingFrom: 0, slot: 0, snapshot: null }
@@ -111,12 +112,20 @@ export class Journal {
 
   /** Like `open`, but writes nothing. */
   async read(): Promise<{ content: Uint8Array; entries: Entry[] }> {
-    const { id, clusterId } = this.state
+    const { id, clusterId, isDefinedMachine } = this.state
     this.state = (await this.readState()) ?? this.state
     if (this.state.id !== id || this.state.clusterId !== clusterId) {
       const owner = `member ${this.state.id} with the clusterId '${this.state.clusterId}'`
       const problem = `the storage belongs to ${owner}, not to ${id} with '${clusterId}'`
       throw new StorageError('IDENTITY_MISMATCH', problem)
+    }
+    // A storage without a cluster has no commands yet, so any state machine can use it.
+    if (this.state.cluster === 0) this.state = { ...this.state, isDefinedMachine }
+    const [stored, given] = [this.state, { isDefinedMachine }].map(settingOfMachine)
+    if (stored !== given) {
+      const problem = `the storage has the data of a member with the setting ${stored}`
+      const remedy = `open it with ${stored}, or use ${given} in a new cluster`
+      throw new StorageError('OTHER_MACHINE', `${problem}; ${remedy}`)
     }
     const entries = await this.#readLog()
     if ((entries.at(-1)?.term ?? 0) > this.state.currentTerm) {

@@ -18,7 +18,13 @@ import {
 } from '../raft/index.ts'
 import { textOf } from '../state-machine/index.ts'
 import { StorageError } from '../storage/index.ts'
-import { decodeEnvelope, type Envelope, encodeEnvelope, runIdOf } from './formats.ts'
+import {
+  decodeEnvelope,
+  type Envelope,
+  encodeEnvelope,
+  runIdOf,
+  settingOfMachine,
+} from './formats.ts'
 import type { ReplicaTransport } from './interfaces.ts'
 import { type Journal, storageReopenedError } from './journal.ts'
 import type { Runtime } from './runtime.ts'
@@ -123,9 +129,9 @@ export class Peers {
       return
     }
     const { plan, transport, journal, raft, warn } = this.#parts
-    const { id: from, clusterId, cluster, starts } = journal.state
+    const { id: from, clusterId, cluster, starts, isDefinedMachine } = journal.state
     const expected = incarnationOf(raft().configuration, to) ?? 0
-    const header = { kind, from, to, clusterId, cluster, starts, expected, run }
+    const header = { kind, from, to, clusterId, cluster, starts, expected, run, isDefinedMachine }
     const bytes = encodeEnvelope({ ...header, ...this.#ownIncarnationClaim(), payload })
     const lost = (error: unknown): void => {
       warn('SEND_FAILED', `a message to ${to} was not sent: ${textOf(error)}`)
@@ -158,6 +164,9 @@ export class Peers {
     const own = journal.state.cluster
     if (clusterId !== plan.clusterId || (cluster !== own && cluster !== 0 && own !== 0)) {
       warn('OTHER_CLUSTER', `dropped a message from ${from}, which belongs to another cluster`)
+    } else if (settingOfMachine(message) !== settingOfMachine(journal.state)) {
+      const problem = `${from} has the setting ${settingOfMachine(message)}, unlike ${plan.id}`
+      warn('OTHER_MACHINE', `dropped a message: ${problem}; run one program on both`)
     } else if (own === 0 && plan.voters.length > 0) this.#handleWhileBootstrapping(message)
     else if (cluster === 0) {
       // The sender has no cluster. A welcome ends its bootstrap, or shows that it was left out.

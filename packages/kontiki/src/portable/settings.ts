@@ -1,11 +1,14 @@
 /** The settings of `openReplica`, their checks, and the limits that follow from them. */
+import { utf8Length } from '../base/bytes.ts'
 import { checkNames, checkNumber, checkSwitch, OptionError, shown } from '../base/options.ts'
 import { printable } from '../base/printable.ts'
 import { isServerName, nameBytesMax } from '../base/server-address.ts'
 import {
+  type CallClock,
   type CodecsForBytes,
   checkMethods,
   type GivenCodecs,
+  type MachineCalls,
   ownClientOptions,
   replicaOptions,
   type Synchronous,
@@ -14,8 +17,8 @@ import {
 import type { ClientOptions } from '../client/index.ts'
 import { type Entry, type RaftOptions, raftOptions } from '../raft/index.ts'
 import type { GivenSnapshotOptions } from '../replica/index.ts'
-import type { StateMachine } from '../state-machine/index.ts'
-import type { ReplicaStorage, ReplicaTransport } from './interfaces.ts'
+import type { FeatureStatus, StateMachine } from '../state-machine/index.ts'
+import type { KontikiReplica, ReplicaStorage, ReplicaTransport } from './interfaces.ts'
 
 /** The settings of `openReplica`. `codecs` is required if the state machine uses `Uint8Array`. */
 export type ReplicaSettings<
@@ -26,6 +29,24 @@ export type ReplicaSettings<
 > = UncheckedSettings<Command, Query, Result, Answer> &
   CodecsForBytes<Command, Query, Result, Answer> &
   Synchronous<Result, Answer>
+
+/** The settings of `openReplica` for a state machine from `defineMachine`. */
+export type MachineReplicaSettings<Commands, Queries> = Omit<
+  UncheckedSettings<unknown, unknown, unknown, unknown>,
+  'stateMachine' | 'codecs'
+> & {
+  /** The result of `defineMachine`. Members can share it, because each creates its own state. */
+  readonly machine: DefinedMachine<Commands, Queries>
+}
+
+/** The result of `defineMachine`. Its class is not imported, because that needs Node.js. */
+interface DefinedMachine<Commands, Queries> {
+  create(): StateMachine
+  callsOf(
+    target: Pick<KontikiReplica, 'propose' | 'query'>,
+    time: CallClock & { readonly timeoutMs: number },
+  ): MachineCalls<Commands, Queries>
+}
 
 interface UncheckedSettings<Command, Query, Result, Answer> {
   /** The name of this member, which the transports of the others get as `to`. It can be a URL. */
@@ -60,8 +81,17 @@ interface UncheckedSettings<Command, Query, Result, Answer> {
   readonly snapshots?: GivenSnapshotOptions
 }
 
-const settingNames: readonly (keyof ReplicaSettings)[] = [
-  ...(['id', 'voters', 'join', 'stateMachine', 'storage', 'transport', 'codecs'] as const),
+const settingNames: readonly (keyof ReplicaSettings | 'machine')[] = [
+  ...([
+    'id',
+    'voters',
+    'join',
+    'machine',
+    'stateMachine',
+    'storage',
+    'transport',
+    'codecs',
+  ] as const),
   ...(['clusterId', 'messageBytesMax', 'timeoutMs', 'raft', 'snapshots'] as const),
 ]
 
@@ -83,7 +113,29 @@ export interface Plan extends ReturnType<typeof replicaOptions> {
   readonly clusterId: string
   readonly messageBytesMax: number
   readonly hasCodecs: boolean
+  readonly isDefinedMachine: boolean
   readonly client: ClientOptions
+}
+
+/** Whether the settings, which may be invalid, have the option `machine`. */
+export function hasMachine(given: unknown): given is MachineReplicaSettings<unknown, unknown> {
+  return Object(given).machine !== undefined
+}
+
+/** Checks the option `machine`, and returns the settings with a new state machine from it. */
+export function withStateMachine(given: MachineReplicaSettings<unknown, unknown>): ReplicaSettings {
+  const { create, callsOf, rawCallsOf } = Object(given.machine)
+  if (rawCallsOf !== undefined) {
+    throw new OptionError('machine', 'has its state on disk, which needs openServer or openStore')
+  }
+  if (typeof create !== 'function' || typeof callsOf !== 'function') {
+    throw new OptionError('machine', 'must be the result of defineMachine')
+  }
+  for (const name of ['stateMachine', 'codecs']) {
+    if (Reflect.get(given, name) === undefined) continue
+    throw new OptionError(name, 'must not be set together with machine')
+  }
+  return { ...given, stateMachine: given.machine.create() }
 }
 
 /** Throws an {@link OptionError} if a setting is invalid. */
@@ -92,6 +144,9 @@ export function planOf(settings: UncheckedSettings<unknown, unknown, unknown, un
   const id = checkId('id', settings.id)
   for (const name of ['stateMachine', 'storage', 'transport'] as const) {
     if (settings[name] instanceof Promise) throw new OptionError(name, 'is a promise; await it')
+  }
+  if ('callsOf' in Object(settings.stateMachine)) {
+    throw new OptionError('stateMachine', 'is the result of defineMachine; pass it as machine')
   }
   checkMethods('stateMachine', settings.stateMachine, stateMachineMethods)
   for (const name of stateMachineMethods) {
@@ -131,6 +186,7 @@ export function planOf(settings: UncheckedSettings<unknown, unknown, unknown, un
     clusterId: clusterId === undefined ? '' : checkId('clusterId', clusterId),
     messageBytesMax,
     hasCodecs: settings.codecs !== undefined,
+    isDefinedMachine: hasMachine(settings),
     client: ownClientOptions({ requestBytesMax: bytesMax, ...time }),
   }
 }
@@ -145,6 +201,18 @@ export function checkLogFits({ messageBytesMax }: Plan, entries: readonly Entry[
     'messageBytesMax',
     `${problem}; start the other members first, and ${remedy}`,
   )
+}
+
+/** Throws unless one message can carry the features, which an activation needs. */
+export function checkFeaturesFit({ messageBytesMax }: Plan, features: FeatureStatus): void {
+  const { known, initialStates } = features
+  // A status can list each name three times: as known, as active and as unused.
+  const largest = { known, active: known, unused: known.names, initialStates }
+  const neededBytes = utf8Length(JSON.stringify(largest)) + overheadBytes
+  if (neededBytes <= messageBytesMax) return
+  const why = 'one message carries the initial state and the names of the commands and queries'
+  const remedy = 'raise it, or return a smaller state from state() and fill it with commands'
+  throw new OptionError('messageBytesMax', `must be ${neededBytes} at least: ${why}; ${remedy}`)
 }
 
 export function checkId(option: string, id: unknown): string {
