@@ -172,6 +172,12 @@ export const features: Readonly<Record<string, Feature>> = {
     await worker.reports(key)
     expect((await queue.get(key, { wait: '1h' }))?.state).toBe('done')
   }),
+  updateProgress: runningJob(async ({ store, name, key, loop }) => {
+    const queue = store.queue(name)
+    loop(() => queue.work((input, run) => run.updateProgress(input), { onError() {} }))
+    await queue.add(key, { id: key, name: 'report', keep: '1d' })
+    expect(await queue.get(key, { wait: '1h' })).toMatchObject({ state: 'done', name: 'report' })
+  }),
   'queue.finished and onDone': runningJob(async ({ store, name, key, loop }) => {
     const queue = store.queue(name)
     const jobs = queue.finished()
@@ -213,6 +219,7 @@ export const features: Readonly<Record<string, Feature>> = {
   }),
   'queue.counts': read(async ({ store, key }) => {
     expect((await store.queue(key).counts()).waiting).toBe(0)
+    expect(await store.queue(key).counts({ states: ['retrying'] })).toEqual({ retrying: 0 })
   }),
   Keyv: write(async ({ store, key }) => {
     const cache = new KeyvKontiki(store)
