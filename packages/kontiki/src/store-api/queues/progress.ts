@@ -60,7 +60,7 @@ export class ProgressWriter {
     return bytes
   }
 
-  /** Sends the unsent values in transactions that share a log entry. Resolves with their size. */
+  /** Sends the unsent values in transactions that share log entries. Resolves with their size. */
   async #write(): Promise<number> {
     const { keys, send } = this.#worker
     const bytes = this.#unsentBytes

@@ -117,14 +117,14 @@ export interface WorkSettings<Input = any, Result = any> {
   readonly signal?: AbortSignal | undefined
   /**
    * Called with the error of each failed attempt, the id of its job, and
-   * `{ attempt, isLast, input }`. An error of the worker itself, such as a full store, has neither.
-   * Default: a process warning.
+   * `{ attempt, isLast, name, input }`. An error of the worker itself, such as a full store, has
+   * neither. Default: a process warning.
    */
   readonly onError?: ((error: unknown, id?: string, failed?: FailedAttempt) => void) | undefined
   /**
-   * Called with the handler's result, the id of its job, and `{ attempt, input }`, after the store
-   * has recorded that the job is done. It is not called after a crash in between, or for a job that
-   * was replaced while it ran. Its own errors go to `onError`, without an id.
+   * Called with the handler's result, the id of its job, and `{ attempt, name, input }`, after the
+   * store has recorded that the job is done. It is not called after a crash in between, or for a
+   * job that was replaced while it ran. Its own errors go to `onError`, without an id.
    */
   readonly onDone?: ((result: Result, id: string, done: DoneAttempt<Input>) => void) | undefined
 }
