@@ -1,6 +1,6 @@
 // Copies the built repository, to change the copy and run it. Programs in the copy load the copied
 // packages, and everything else from the original node_modules.
-import { cpSync, mkdirSync, readdirSync, readlinkSync, symlinkSync } from 'node:fs'
+import { cpSync, mkdirSync, readdirSync, readlinkSync, symlinkSync, writeFileSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
 
 const root = dirname(import.meta.dirname)
@@ -14,9 +14,11 @@ export function copyRepository(folder, parts, filter = () => true) {
   }
   for (const part of parts)
     cpSync(join(root, part), join(folder, part), { recursive: true, filter: isCopied })
-  // A change replaces one module, so the copy runs the library's modules and not their bundles.
+  // A change replaces one module, so the copy runs the modules and not their bundles.
   const library = join(folder, 'packages/kontiki')
   cpSync(join(library, 'compiled'), join(library, 'dist'), { recursive: true })
+  const helper = join(folder, 'packages/sqlite/dist/bundled/helper-main.js')
+  writeFileSync(helper, "import '../member/helper-main.js'\n")
   linkPackages('.', folder)
   linkPackages('@kontiki', folder)
 }

@@ -107,7 +107,9 @@ const sqliteVersionMin = '3.49.0'
 
 /** Throws if a version of SQLite is too old. */
 export function checkVersion(version: string): void {
-  if (version.localeCompare(sqliteVersionMin, 'en', { numeric: true }) >= 0) return
+  // `localeCompare` would load ICU's collation data into each helper process.
+  const padded = (text: string): string => text.replace(/\d+/g, (part) => part.padStart(4, '0'))
+  if (padded(version) >= padded(sqliteVersionMin)) return
   const setting = `${settingName('driver')} to better-sqlite3`
   const advice = `run npm install better-sqlite3@12, and set ${setting}`
   throw noDriver(`the driver has SQLite ${version}, and ${sqliteVersionMin} is needed: ${advice}`)

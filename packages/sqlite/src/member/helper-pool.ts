@@ -38,7 +38,8 @@ export function helperProcesses({
   queryMemoryBytesMax,
 }: DatabaseDefinition = {}): (path: string) => Helper {
   // The path goes through `dist`, so that it also works when running from the sources.
-  const program = packageFile(import.meta.url, '../../dist/member/helper-main.js', 'kontiki/sqlite')
+  const file = '../../dist/bundled/helper-main.js'
+  const program = packageFile(import.meta.url, file, 'kontiki/sqlite')
   return (path) =>
     new HelperProcess(program, [path, String(process.pid), driver ?? ''], queryMemoryBytesMax)
 }
@@ -60,6 +61,11 @@ export class HelperPool {
    * would wait for a new process, and a leader that applies entries late hands over its leadership.
    */
   #applier: Helper | null = null
+  /**
+   * The helper that ran the last query, or else a trial. It stays while it is idle, or each scan of
+   * a quiet service would wait for a new process.
+   */
+  #lastReader: Helper | null = null
   #isClosed = false
 
   constructor(create: () => Helper, clock: CallClock) {
@@ -92,6 +98,7 @@ export class HelperPool {
 
   lend(): LentProcess {
     const child = this.#takeOrStartHelper()
+    if (!this.#lastReader?.isUsable) this.#lastReader = child
     let isKilled = false
     const helper = {
       isBusy: false,
@@ -156,7 +163,10 @@ export class HelperPool {
         : this.#takeOrStartHelper()
     if (child === null) throw closedError()
     if (job[0] === 'apply') this.#applier = child
-    if (job[0] === 'read') this.#readingHelpers.add(child)
+    if (job[0] === 'read') {
+      this.#readingHelpers.add(child)
+      this.#lastReader = child
+    }
     const reply = await child.run(job, signal).catch((error) => {
       // A job that was aborted during the start of its helper leaves that helper usable.
       this.#makeIdle(child)
@@ -173,10 +183,15 @@ export class HelperPool {
   #makeIdle(child: Helper): void {
     if (!child.isUsable) return
     if (child !== this.#applier && this.#helperWaiters.serve(child)) return
-    this.#idleHelpers.set(
-      child,
-      this.#clock.after(idleTimeoutMs, () => this.#take(child).kill(), true),
-    )
+    this.#endIfIdleForLong(child)
+  }
+
+  #endIfIdleForLong(child: Helper): void {
+    const end = (): void => {
+      if (child === this.#lastReader) this.#endIfIdleForLong(child)
+      else void this.#take(child).kill()
+    }
+    this.#idleHelpers.set(child, this.#clock.after(idleTimeoutMs, end, true))
   }
 
   /** Whatever has killed one helper may have killed all, whose ends are not reported yet. */

@@ -158,9 +158,10 @@ const loadingOption = /(?<=^|\s)(?:-r|--require|--(?:experimental-)?loader)[= ]+
 /**
  * Returns the environment without the program's debuggers, loaders and watchers. Only the loaders
  * of Yarn's Plug'n'Play remain, without which the helper finds neither its code nor its driver.
+ * A helper opens no connections, and further certificates would only delay its start.
  */
 export function helperEnvironment(env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
-  const { NODE_OPTIONS = '', WATCH_REPORT_DEPENDENCIES: _, ...others } = env
+  const { NODE_OPTIONS = '', WATCH_REPORT_DEPENDENCIES, NODE_EXTRA_CA_CERTS, ...others } = env
   const ofYarn = NODE_OPTIONS.match(loadingOption)?.filter((option) => option.includes('.pnp.'))
   return { ...others, NODE_OPTIONS: ofYarn?.join(' ') ?? '' }
 }

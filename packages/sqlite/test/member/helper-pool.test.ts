@@ -96,3 +96,12 @@ test.each(['a job', 'a trial'])(
     expect(helpers).toHaveLength(4)
   },
 )
+
+test('one helper stays for the queries of a quiet service, and the others end', async () => {
+  const { clock, query, start } = await poolWithOneHelper()
+  await Promise.all(Array.from({ length: 4 }, () => query(5000)))
+  await clock.sleep(600_000)
+  const helpers = start.mock.results.map(({ value }) => value as Helper)
+  expect([helpers.length, helpers.filter(({ isUsable }) => isUsable).length]).toEqual([4, 1])
+  expect(await query(1)).toBe(1)
+})

@@ -19,7 +19,7 @@ function helperAfter(code: string): HelperProcess {
   const folder = newFolder()
   new Copy({}, folder)
   const file = join(folder, 'helper.mjs')
-  writeFileSync(file, `${code}\nawait import(${built('member/helper-main.js')})`)
+  writeFileSync(file, `${code}\nawait import(${built('bundled/helper-main.js')})`)
   const helper = new HelperProcess(pathToFileURL(file), [
     join(folder, '1.sqlite'),
     String(process.pid),
@@ -87,7 +87,8 @@ test('a job that is aborted during the start leaves the helper to the next job',
 test("a helper gets Yarn's loaders, and no other tool of the program", () => {
   const yarn = '--require "/my app/.pnp.cjs" --experimental-loader file:///app/.pnp.loader.mjs'
   const NODE_OPTIONS = `--inspect-brk -r agent ${yarn} --import tsx`
-  const env = helperEnvironment({ NODE_OPTIONS, WATCH_REPORT_DEPENDENCIES: '1', TZ: 'UTC' })
+  const unused = { WATCH_REPORT_DEPENDENCIES: '1', NODE_EXTRA_CA_CERTS: 'ca.pem' }
+  const env = helperEnvironment({ NODE_OPTIONS, ...unused, TZ: 'UTC' })
   expect(env).toEqual({ NODE_OPTIONS: yarn, TZ: 'UTC' })
 })
 
