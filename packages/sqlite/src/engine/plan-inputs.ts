@@ -3,10 +3,12 @@
  * again when it runs, so the bytecode for null parameters does not show what the statement does.
  *
  * A value matters if it is a `LIMIT`, which changes the cost of sorting, or if it equals a literal
- * in the condition of a partial index, which makes that index usable. SQLite also looks at values
- * for `LIKE`, which is never quick, and for statistics, which the database does not keep.
+ * in the condition of a partial index, which makes that index usable. So does a pattern of `LIKE`
+ * or `GLOB` that does not begin with a wildcard. SQLite also looks at values for statistics, which
+ * the database does not keep.
  */
 import type { Instruction } from '../bytecode/effects.ts'
+import { patternFunctions } from './pattern-costs.ts'
 import type { SchemaFacts } from './schema-facts.ts'
 import { tokensOf } from './sql-text.ts'
 import type { SqlValue } from './values.ts'
@@ -20,6 +22,8 @@ export interface PlanInputs {
   readonly literals: ReadonlySet<unknown>
   /** The position of the first parameter that can be in a condition, unlike those of `SET`. */
   readonly firstCompared: number
+  /** Whether any string can be a pattern. */
+  readonly hasPatterns: boolean
 }
 
 /** Matches a string (group 1), a quoted name, or a word or a number (group 2). */
@@ -45,23 +49,25 @@ export function findPlanInputs(
   const tables = new Set(steps.flatMap(({ table }) => table ?? []))
   const conditions = [...tables].flatMap((table) => schema.indexConditions(table))
   const literals = new Set(conditions.flatMap(literalsOf))
-  if (limits.length === 0 && literals.size === 0) return null
+  const hasPatterns = steps.some(({ p4 }) => patternFunctions.test(p4))
+  if (limits.length === 0 && literals.size === 0 && !hasPatterns) return null
   const words = tokensOf(sql).map(({ text }) => text)
   const firstClause = words.findIndex((word) => word === 'where' || word === 'from')
   const firstCompared = words.slice(0, firstClause + 1).filter((word) => word === '?').length
-  return { id: ++lastId, limits, literals, firstCompared }
+  return { id: ++lastId, limits, literals, firstCompared, hasPatterns }
 }
 
 /** Replaces each value that cannot change the plan by null. */
 export function planningValues(
-  { limits, literals, firstCompared }: PlanInputs,
+  { limits, literals, firstCompared, hasPatterns }: PlanInputs,
   values: readonly SqlValue[],
 ): SqlValue[] {
   return values.map((value, position) => {
     if (typeof value === 'bigint' && limits.includes(position)) return roundLimit(value)
     const isNumber = typeof value === 'bigint' || typeof value === 'number'
     const literal = isNumber ? Math.abs(Number(value)) : value
-    return position >= firstCompared && literals.has(literal) ? value : null
+    if (position >= firstCompared && literals.has(literal)) return value
+    return hasPatterns && typeof value === 'string' && /^[^%*]/.test(value) ? 'a%*' : null
   })
 }
 

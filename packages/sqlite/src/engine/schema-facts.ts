@@ -1,4 +1,4 @@
-/** What `plan-probe.ts` needs to know about tables and indexes. It is valid for one schema. */
+/** The facts about tables and indexes with which statements are measured, for one schema. */
 import { type Prepared, quotedName } from './driver.ts'
 import { rowidOf } from './rowids.ts'
 import { memoized, tokensOf } from './sql-text.ts'
@@ -14,6 +14,8 @@ export interface TableFacts {
   readonly isKeyRowid: boolean
   /** An expression for the size of a row. */
   readonly bytesSql: string
+  /** An expression for the size of each of `fields`. */
+  readonly fieldBytesSql: readonly string[]
 }
 
 export interface IndexFacts {
@@ -23,6 +25,11 @@ export interface IndexFacts {
   readonly condition: string | null
   /** The columns in the order of the index's fields. An expression or the rowid has no name. */
   readonly fields: readonly { readonly name: string | null; readonly collation: string }[]
+}
+
+export interface VirtualTable {
+  readonly name: string
+  readonly definition: string
 }
 
 export interface ForeignKey {
@@ -61,6 +68,8 @@ export class SchemaFacts {
   readonly #searches = new Map<string, SearchQueries>()
   #foreignKeys: ForeignKey[] | undefined
   #tablesWithTriggers: Set<string> | undefined
+  #views: string[] | undefined
+  #virtualTables: VirtualTable[] | undefined
 
   constructor(prepare: (sql: string) => Prepared) {
     this.prepare = prepare
@@ -116,6 +125,20 @@ export class SchemaFacts {
     return this.#tablesWithTriggers.has(table.toLowerCase())
   }
 
+  views(): readonly string[] {
+    const sql = "SELECT name FROM sqlite_schema WHERE type = 'view'"
+    this.#views ??= this.prepare(sql).all().flat().map(String)
+    return this.#views
+  }
+
+  virtualTables(): readonly VirtualTable[] {
+    const sql = "SELECT name, sql FROM sqlite_schema WHERE type = 'table' AND rootpage = 0"
+    this.#virtualTables ??= this.prepare(sql)
+      .all()
+      .map(([name, definition]) => ({ name: String(name), definition: String(definition) }))
+    return this.#virtualTables
+  }
+
   #conditionSql(table: string, index: IndexFacts | null, count: number): string {
     if (count === 0 && !index?.condition) return 'NOT INDEXED'
     if (index === null) return `WHERE ${this.table(table).rowid} = ?`
@@ -143,6 +166,7 @@ export class SchemaFacts {
       primaryKey: key === undefined || secondKey !== undefined ? null : String(key[0]),
       isKeyRowid: keyIndex.get(table) === undefined,
       bytesSql: lengths.join(' + '),
+      fieldBytesSql: lengths,
     }
   }
 
