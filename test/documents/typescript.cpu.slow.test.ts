@@ -62,7 +62,7 @@ declare global {
   function deleteSessionsBefore(time: unknown, options: object): Promise<void>
   function scheduleNext(options: object): Promise<void>
   function sendInvoices(options: object): Promise<void>
-  function sendReport(): Promise<void>
+  function sendReport(input?: unknown): Promise<void>
 }`
 
 const documents = filesBelow('docs/guide').filter((path) => path.endsWith('.md'))
