@@ -68,7 +68,11 @@ export type Command =
   | TransactionCommand
   | readonly ['batch', ...Step[]]
   | readonly ['call', name: string, version: number | null, args: readonly unknown[]]
-  | readonly ['migrate', number: number, script: string]
+  /**
+   * Runs the migration `number`. Further scripts need `revision6`, and make it a group: as many as
+   * possible share one transaction, and the result is the number of the last one that has run.
+   */
+  | readonly ['migrate', number: number, script: string, ...further: string[]]
   /** Checksums one range of rows. `run` is the id of a comparison of all rows, or is empty. */
   | readonly ['checksum', from: Position, run: string]
   /** A member reports its checksum for the comparison `run`, and its list of members. */
@@ -103,7 +107,6 @@ export const areRecorded: Check = (values) => Array.isArray(values) && values.ev
 
 const commandShapes = new Map<unknown, readonly Check[]>([
   ['call', [isText, isCountOrNull, (args) => Array.isArray(args) && args.length <= 1000]],
-  ['migrate', [isCount, isText]],
   ['checksum', [(from) => Array.isArray(from) && isText(from[0]), isText]],
   ['report', [isText, isText, isText, isText]],
   ['version', [isText]],
@@ -124,12 +127,22 @@ export function matchesShape(values: unknown, checks: readonly Check[] | undefin
 export function decodeCommand(bytes: Uint8Array): Command {
   const command = decode(bytes)
   const [kind, ...rest] = Array.isArray(command) ? command : []
-  const isValid =
-    kind === 'batch'
-      ? rest.every((step) => matchesShape(step, [isText, isAny, isCountOrNull]))
-      : matchesShape(rest, commandShapes.get(kind))
-  if (!isValid) throw malformed()
+  if (!isValidCommand(kind, rest)) throw malformed()
   return command as Command
+}
+
+function isValidCommand(kind: unknown, rest: readonly unknown[]): boolean {
+  if (kind === 'batch') {
+    return rest.every((step) => matchesShape(step, [isText, isAny, isCountOrNull]))
+  }
+  if (kind === 'migrate') return rest.length > 1 && isCount(rest[0]) && rest.slice(1).every(isText)
+  return matchesShape(rest, commandShapes.get(kind))
+}
+
+/** Returns the command of an entry. Before `revision6`, a group of migrations is malformed. */
+export function knownInEntry(command: Command, rules: { readonly isRevision6: boolean }): Command {
+  if (command[0] === 'migrate' && command.length > 3 && !rules.isRevision6) throw malformed()
+  return command
 }
 
 /** The bytes of a `commit` up to its seed, without the seed's length and the three nulls. */
