@@ -66,7 +66,10 @@ interface AdministrationParts {
   /** Returns a server's last known address, even if no connection to that address works yet. */
   readonly listedAddressOf: (id: ServerId) => string
   /** Null if all state machines are in memory. */
-  readonly disks: Pick<DiskMachines, 'preparedBytes' | 'fullSnapshotSize' | 'endBackoff'> | null
+  readonly disks: Pick<
+    DiskMachines,
+    'preparedBytes' | 'fullSnapshotSize' | 'endBackoff' | 'noteSnapshotRequest'
+  > | null
 }
 
 interface PendingTransferRequest {
@@ -220,7 +223,8 @@ export class Administration {
   }
 
   #takeSnapshot(caller: Caller, to: LogIndex | null): void {
-    const { server } = this.#parts
+    const { server, disks } = this.#parts
+    disks?.noteSnapshotRequest(to ?? server.state.lastApplied)
     // A backup begins with a request without `to`. Clear the failure of an earlier backup.
     if (to === null) server.snapshotFailures.clear('full')
     // With `to`, the client repeats its request until the snapshot exists. After a failed attempt,

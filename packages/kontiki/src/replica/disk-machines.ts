@@ -92,6 +92,10 @@ export class DiskMachines implements DiskHost {
   #fullSnapshotRetryAt: Milliseconds = 0
   /** `claimDueSnapshot` returns false before this time. */
   #nextSnapshotDueAt: Milliseconds = 0
+  /** Whether a backup has begun to read the full snapshot. It then keeps the file open. */
+  #isFullSnapshotOpen = false
+  /** Whether an operator or another backup waits for a snapshot after the latest one. */
+  #isNewerSnapshotAwaited = false
   #isTakingSnapshot = false
   /** Whether the snapshot in progress is a small one that replaces a full one. */
   #isReplacingFull = false
@@ -218,7 +222,10 @@ export class DiskMachines implements DiskHost {
 
   /** Whether a full snapshot is ready for `peer` (null: a backup). If not, may request one. */
   ensureFullSnapshot(peer: ServerId | null): boolean {
-    if (this.#isLatestFull) return true
+    if (this.#isLatestFull) {
+      this.#isFullSnapshotOpen ||= peer === null
+      return true
+    }
     const { role, now, options } = this.#parts.state()
     const known = peer !== null && role.kind === 'leader' ? role.peers.get(peer) : undefined
     const isAway = known !== undefined && now > known.provenContactAt + options.electionTimeoutMaxMs
@@ -231,6 +238,11 @@ export class DiskMachines implements DiskHost {
   /** Ends the pause after a failed copy, because an operator has begun a new backup. */
   endBackoff(): void {
     this.#fullSnapshotRetryAt = 0
+  }
+
+  /** Lets a full snapshot that has served its backup be replaced early, unless it covers `to`. */
+  noteSnapshotRequest(to: LogIndex): void {
+    this.#isNewerSnapshotAwaited ||= to > this.snapshotIndex
   }
 
   noteWaitingMember(): void {
@@ -294,6 +306,8 @@ export class DiskMachines implements DiskHost {
     this.#isReplacingFull = this.#isLatestFull && !this.wantsFiles
     this.#fullSnapshotIndex = this.wantsFiles ? index : 0
     this.#replacedSnapshot = this.#parts.store?.latest ?? null
+    this.#isFullSnapshotOpen = false
+    this.#isNewerSnapshotAwaited = false
     this.#isTakingSnapshot = true
   }
 
@@ -358,9 +372,10 @@ export class DiskMachines implements DiskHost {
     const { role, now } = this.#parts.state()
     const ageMs = now - this.#fullSnapshotAt
     if (ageMs >= this.#requestLifetimeMs) return false
-    if (ageMs < keepSnapshotMsMax) return true
     const peers = role.kind === 'leader' ? [...role.peers.values()] : []
-    return peers.some(({ install }) => install !== null)
+    if (peers.some(({ install }) => install !== null)) return true
+    const hasServed = this.#isFullSnapshotOpen && !this.isCopyForMember
+    return ageMs < keepSnapshotMsMax && !(hasServed && this.#isNewerSnapshotAwaited)
   }
 
   get #isLatestFull(): boolean {

@@ -55,6 +55,31 @@ test.each([
 })
 
 test.each([
+  ['its backup has opened it', { isOpened: true }, false],
+  ['its backup has not opened it yet', {}, true],
+  ['it is recent enough for the request', { isOpened: true, to: 1 }, true],
+  ['a member waits for it', { isOpened: true, isMemberWaiting: true }, true],
+  ['a member is receiving it', { isOpened: true, install: {} }, true],
+])('the next backup waits for a copy if %s: %j, %s', (_, given, isKept) => {
+  const usual = { isOpened: false, to: 2, isMemberWaiting: false, install: null }
+  const { isOpened, to, isMemberWaiting, install } = { ...usual, ...given }
+  const role = { kind: 'leader', peers: new Map([['b', { install }]]) }
+  const state = { now: 0, role, ...timeouts(200) }
+  const store: { latest: object | null } = { latest: null }
+  const parts = { runners: new Map(), store, state: () => state }
+  const disks = new DiskMachines(parts as unknown as Parts)
+  disks.ensureFullSnapshot(null)
+  disks.beginSnapshot(1)
+  store.latest = { lastIndex: 1, size: 1 }
+  disks.endSnapshot()
+  if (isOpened) disks.ensureFullSnapshot(null)
+  if (isMemberWaiting) disks.noteWaitingMember()
+  expect(disks.postponesSnapshot).toBe(true)
+  disks.noteSnapshotRequest(to)
+  expect(disks.postponesSnapshot).toBe(isKept)
+})
+
+test.each([
   ['b', true],
   [null, false],
 ])('a copy that %s waits for is confirmed for a member: %s', (peer, isForMember) => {

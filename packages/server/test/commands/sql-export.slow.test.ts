@@ -76,6 +76,16 @@ test('a file and a dump have the content of the database, and load into new clus
   }
 })
 
+test('each of several dumps in a row has the write before it, also beside another', async () => {
+  const { url, shell } = await startServer()
+  await execute(url, 'CREATE TABLE t (v)')
+  for (const value of [1, 2]) {
+    await execute(url, `INSERT INTO t VALUES (${value})`)
+    const dumps = await Promise.all([shell('.dump'), shell('.dump')])
+    for (const dump of dumps) expect(dump).toContain(`INSERT INTO "t" VALUES(${value});`)
+  }
+})
+
 test("a program's databases are exported with the record of their migrations", async () => {
   const store = await makeStore('a')
   const [one, two] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`) as [string, string]
