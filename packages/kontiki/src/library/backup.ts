@@ -4,7 +4,8 @@
  * SHA-256 of everything before. All parts but the last have a multiple of 512 bytes.
  */
 import { createHash } from 'node:crypto'
-import { type ClientCore, KontikiError } from '../client/index.ts'
+import { pipelined } from '../base/pipelined.ts'
+import { type ClientCore, defaultClientOptions, KontikiError } from '../client/index.ts'
 import type { LogIndex, Term } from '../raft/index.ts'
 import type { ServerStatus } from '../replica/index.ts'
 import { crc32 } from '../settings/index.ts'
@@ -88,23 +89,30 @@ export async function* takeBackup(
     return bytes
   }
   yield hashed(encodeHeader(header))
-  let part = first
+  const read = async (offset: number, inFlight: number): Promise<typeof first> => {
+    if (offset === 0) return first
+    const timeoutMs = inFlight * defaultClientOptions.timeoutMs
+    return call(core, 'readSnapshot', { lastIndex, offset }, { ...settings, address, timeoutMs })
+  }
   let checksum = 0
-  for (let offset = 0; offset < size; ) {
-    if (offset > 0) {
-      part = await call(core, 'readSnapshot', { lastIndex, offset }, { ...settings, address })
-    }
+  let bytes = 0
+  for await (const part of pipelined(offsetsOf(size, first.data.length), read, clock)) {
     checksum = crc32(part.data, checksum)
     if (part.data.length === 0 || part.lastIndex !== lastIndex || part.checksum !== checksum) {
       const problem = `${id} no longer has the snapshot, or sent other data: start the backup again`
       throw new KontikiError('BAD_ANSWER', 'notApplied', problem)
     }
     yield hashed(part.data)
-    offset += part.data.length
-    onProgress(offset, size)
+    bytes += part.data.length
+    onProgress(bytes, size)
   }
   yield hashed(new Uint8Array(paddingAfter(size)))
   yield hash.digest()
+}
+
+/** All parts of a snapshot but the last are as long as the first. */
+function* offsetsOf(size: number, partBytes: number): Generator<number> {
+  for (let offset = 0; offset < size; offset += partBytes) yield offset
 }
 
 /** Starts the backup on a follower, and tries the next voter if that fails, as on a full disk. */

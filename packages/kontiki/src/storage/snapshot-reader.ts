@@ -80,7 +80,7 @@ export class SnapshotFileReader implements SnapshotReader {
       const stop = Math.min(content.length, offset + length - block * blockBytes())
       data.set(content.subarray(start, stop), block * blockBytes() + start - offset)
       through = this.#checksum(content.subarray(0, stop), checksum)
-      checksum = this.#checksum(content, checksum)
+      checksum = stop === content.length ? through : this.#checksum(content, checksum)
       if (viewOf(bytes).getUint32(at + content.length, true) !== checksum) {
         done(blockError(this.#path, this.#name, this.#positionOf(block), block), null)
         return

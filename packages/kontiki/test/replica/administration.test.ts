@@ -422,9 +422,9 @@ describe('parts of a snapshot', () => {
     return { world, server, read, open: vi.spyOn(server.storage.snapshots, 'open') }
   }
 
-  test('are read four at a time, and further requests are refused meanwhile', () => {
+  test('are read sixteen at a time, and further requests are refused meanwhile', () => {
     const { read } = withSnapshot()
-    expect(read(6)).toEqual(['ok', 'ok', 'ok', 'ok', 'overloaded', 'overloaded'])
+    expect(read(18)).toEqual([...Array(16).fill('ok'), 'overloaded', 'overloaded'])
     expect(read(4)).toEqual(['ok', 'ok', 'ok', 'ok'])
   })
 
