@@ -21,6 +21,7 @@ import { Command, Option } from 'commander'
 import { type ClientSettings, connectStore, KontikiError, type OperationSettings } from 'kontiki'
 import { printable } from 'kontiki/internal/base/printable.js'
 import { isBytes } from 'kontiki/internal/base/realms.js'
+import { sizeText } from 'kontiki/internal/base/space.js'
 import { userPath } from 'kontiki/internal/disk'
 import { StoreClient } from 'kontiki/internal/store-api'
 import {
@@ -34,7 +35,7 @@ import {
   userOption,
 } from '../cli/arguments.ts'
 import { complain, reasonFor } from '../cli/errors.ts'
-import { printLines, printSql, tableLines } from '../cli/output.ts'
+import { printLines, printSql, showProgress, tableLines } from '../cli/output.ts'
 import { Interrupted } from '../cli/signals.ts'
 import { readSwitchFromEnv } from '../cli/switches.ts'
 import { viewOf } from '../diagnosis/cluster-view.ts'
@@ -322,7 +323,7 @@ async function execute(
   }
   if (statement.startsWith('.import ')) {
     await db.get('SELECT 1', [], settings)
-    return db.import(userPath(statement.slice('.import '.length).trim()), settings)
+    return importFile(db, userPath(statement.slice('.import '.length).trim()), settings)
   }
   const exportRequest = parseExport(statement)
   if (exportRequest !== null) {
@@ -352,6 +353,16 @@ async function execute(
     )
   } else lines = [`changed rows: ${changes}`]
   if (lines.length > 0) printLines(lines)
+}
+
+async function importFile(db: Database, path: string, settings: OperationSettings): Promise<void> {
+  let progress = 'importing'
+  const onProgress = (bytes: number, totalBytes: number): void => {
+    const sent = `importing: ${sizeText(bytes)} of ${sizeText(totalBytes)}`
+    progress = bytes < totalBytes ? sent : 'importing: the members check the file'
+  }
+  const hideProgress = showProgress(() => progress)
+  await db.import(path, { ...settings, onProgress }).finally(hideProgress)
 }
 
 function textOf(value: SqlValue): string {
