@@ -3,7 +3,14 @@ import { sqlite3Format } from '../dump/dump-reader.ts'
 import { type Driver, openDriver, quotedName } from '../engine/driver.ts'
 import { rowidNames } from '../engine/rowids.ts'
 import { splitScript, tokensOf } from '../engine/sql-text.ts'
-import { exactColumn, literalOf, quotedText } from './literals.ts'
+import {
+  exactColumn,
+  exactLiteralOf,
+  mayBeInexact,
+  plainColumn,
+  plainLiteralOf,
+  quotedText,
+} from './literals.ts'
 
 /** The approximate length of the text that is yielded at a time. */
 const pieceLength = 64 * 1024
@@ -95,9 +102,23 @@ function* insertsOf(file: Driver, table: string, rowid: string | undefined): Gen
   const columns = [...(rowid === undefined ? [] : [rowid]), ...stored.flat()].map(quotedName)
   const target = quotedName(table) + (rowid === undefined ? '' : ` (${columns.join()})`)
   // An index would return the rows in another order, and so they would get other rowids.
-  const query = `SELECT ${columns.map(exactColumn).join()} FROM ${quotedName(table)} NOT INDEXED`
-  for (const row of file.prepare(query).iterate()) {
-    yield `INSERT INTO ${target} VALUES(${row.map((value) => literalOf(value, encoding)).join()});`
+  const source = `FROM ${quotedName(table)} NOT INDEXED`
+  let count = 0
+  // Strings are much quicker to read than bytes, so they are used as long as they are exact.
+  if (encoding === 'UTF-8') {
+    let isComplete = true
+    for (const row of file.prepare(`SELECT ${columns.map(plainColumn)} ${source}`).iterate()) {
+      isComplete = !row.some(mayBeInexact)
+      if (!isComplete) break
+      yield `INSERT INTO ${target} VALUES(${row.map(plainLiteralOf).join()});`
+      count += 1
+    }
+    if (isComplete) return
+  }
+  const rest = file.prepare(`SELECT ${columns.map(exactColumn)} ${source} LIMIT -1 OFFSET ${count}`)
+  for (const row of rest.iterate()) {
+    const values = row.map((value) => exactLiteralOf(value, encoding))
+    yield `INSERT INTO ${target} VALUES(${values.join()});`
   }
 }
 

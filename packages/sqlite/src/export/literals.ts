@@ -1,10 +1,32 @@
 /** Writes values as SQL that SQLite reads back exactly. */
 import { isUtf8 } from 'node:buffer'
+import { isBytes } from 'kontiki/internal/base/realms.js'
 import type { SqlValue } from '../engine/values.ts'
 
 /**
- * Returns the expression that reads a column for {@link literalOf}. A driver would replace invalid
- * UTF-8 in a string, so text is read as bytes, and a blob as its hexadecimal digits.
+ * Returns the expression that reads a column of a UTF-8 database for {@link plainLiteralOf}. A
+ * driver may cut a string at a NUL, so such text is returned like invalid UTF-8.
+ */
+export function plainColumn(column: string): string {
+  const hasNul = `typeof(${column}) = 'text' AND instr(CAST(${column} AS BLOB), x'00')`
+  return `CASE WHEN ${hasNul} THEN char(0xfffd) ELSE ${column} END`
+}
+
+/** Whether a value of {@link plainColumn} may differ from the stored one. */
+export function mayBeInexact(value: SqlValue): boolean {
+  return typeof value === 'string' && value.includes('\ufffd')
+}
+
+export function plainLiteralOf(value: SqlValue): string {
+  if (typeof value === 'string') return textLiteral(value)
+  if (typeof value === 'bigint') return String(value)
+  if (typeof value === 'number') return realLiteral(value)
+  return value === null ? 'NULL' : `X'${bufferOf(value).toString('hex').toUpperCase()}'`
+}
+
+/**
+ * Returns the expression that reads a column for {@link exactLiteralOf}. A driver would replace
+ * invalid UTF-8 in a string, so text is read as bytes, and a blob as its hexadecimal digits.
  */
 export function exactColumn(column: string): string {
   return `CASE typeof(${column}) WHEN 'text' THEN CAST(${column} AS BLOB)
@@ -12,15 +34,19 @@ export function exactColumn(column: string): string {
 }
 
 /** Returns the SQL for a value of {@link exactColumn}. `encoding` is that of the database. */
-export function literalOf(value: SqlValue, encoding: string): string {
-  if (value === null) return 'NULL'
-  if (typeof value === 'bigint') return String(value)
-  if (typeof value === 'number') return realLiteral(value)
+export function exactLiteralOf(value: SqlValue, encoding: string): string {
   if (typeof value === 'string') return `X'${value}'`
-  if (encoding === 'UTF-8') {
-    return textLiteral(Buffer.from(value.buffer, value.byteOffset, value.length))
-  }
-  return textLiteral(Buffer.from(new TextDecoder(encoding, { ignoreBOM: true }).decode(value)))
+  if (!isBytes(value)) return plainLiteralOf(value)
+  if (encoding === 'UTF-8' && !isUtf8(value)) return textAsBytes(bufferOf(value))
+  const text =
+    encoding === 'UTF-8'
+      ? bufferOf(value).toString()
+      : new TextDecoder(encoding, { ignoreBOM: true }).decode(value)
+  return text.includes('\0') ? textAsBytes(Buffer.from(text)) : textLiteral(text)
+}
+
+function bufferOf(bytes: Uint8Array): Buffer {
+  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
 }
 
 export function quotedText(text: string): string {
@@ -37,6 +63,10 @@ function realLiteral(value: number): string {
   if (Math.abs(value) < smallestPlainReal) {
     return `${realLiteral(value * divisorOfTinyReals)}/${realLiteral(divisorOfTinyReals)}`
   }
+  // These have at most 15 digits, so their shortest form is exact. `toPrecision` is slow for them.
+  if (Math.abs(value) < 1e7 && Number.isInteger(value * 256)) {
+    return Number.isInteger(value) ? `${value}.0` : String(value)
+  }
   // That version also rounds some of JavaScript's shortest forms to a neighbouring number.
   const digits = value.toPrecision(17)
   return digits.includes('.') ? digits.replace(/(\.\d+?)0+(?=e|$)/, '$1') : `${digits}.0`
@@ -51,15 +81,16 @@ const lineBreaks = [
   { character: '\n', marks: ['\\n', '\\012'] },
 ]
 
-function textLiteral(bytes: Buffer): string {
-  const asBytes = (): string => `CAST(X'${bytes.toString('hex')}' AS TEXT)`
-  if (bytes.includes(0) || !isUtf8(bytes)) return asBytes()
-  const text = bytes.toString()
+function textAsBytes(bytes: Buffer): string {
+  return `CAST(X'${bytes.toString('hex')}' AS TEXT)`
+}
+
+function textLiteral(text: string): string {
   let literal = quotedText(text)
   for (const { character, marks } of lineBreaks) {
     if (!text.includes(character)) continue
     const mark = marks.find((one) => !text.includes(one))
-    if (mark === undefined) return asBytes()
+    if (mark === undefined) return textAsBytes(Buffer.from(text))
     const code = character.charCodeAt(0)
     literal = `replace(${literal.replaceAll(character, mark)},'${mark}',char(${code}))`
   }

@@ -52,6 +52,19 @@ test('a table without gaps in its rowids has plain statements', () => {
   expect(dumpText(path)).toContain(`"t" VALUES('z',1.5);\nINSERT INTO "t" VALUES('it''s',100.0);`)
 })
 
+test.each(["x'61ff'", "x'610062'", "x'efbfbd'"])('the text %s is dumped once, exactly', (bytes) => {
+  const path = fileOf(`CREATE TABLE t (k PRIMARY KEY, v) WITHOUT ROWID;
+    INSERT INTO t VALUES (1, 'a' || char(10)), (2, CAST(${bytes} AS TEXT)), (3, x'ab'), (4, 0.25)`)
+  const loaded = openDriver(fileOf(dumpText(path)))
+  expect(loaded.prepare("SELECT typeof(v) || ' ' || lower(hex(v)) FROM t").all().flat()).toEqual([
+    'text 610a',
+    `text ${bytes.slice(2, -1)}`,
+    'blob ab',
+    'real 302e3235',
+  ])
+  loaded.close()
+})
+
 test('a database in UTF-16 is dumped as UTF-8', () => {
   const path = fileOf("PRAGMA encoding = 'UTF-16be'; CREATE TABLE t AS SELECT 'é😀'")
   expect(dumpText(path)).toContain("VALUES('é😀');")
