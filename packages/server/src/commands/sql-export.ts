@@ -44,9 +44,10 @@ async function saveFile(path: string, source: ExportSource, signal: AbortSignal)
   const target = linkTarget(path)
   const place = { folder: newPartialPath(resolve(target)), name: path, remedy: '' }
   await inTemporaryFolder(place, signal, async (run) => {
-    const copy = await copyDatabase(source, run)
     const compact = join(run.folder, 'compact')
-    run.progress = () => `compacting: ${sizeText(sizeOf(compact))} written`
+    const copy = copyDatabase(source, run).finally(() => {
+      run.progress = () => `compacting: ${sizeText(sizeOf(compact))} written`
+    })
     await cleanCopy(copy, compact, signal)
     await syncPath(compact)
     signal.throwIfAborted()
@@ -60,13 +61,14 @@ async function printDump(source: ExportSource, signal: AbortSignal): Promise<voi
   const folder = newPartialPath(join(tmpdir(), 'kontiki-export'))
   const place = { folder, name: dirname(folder), remedy: ', or set TMPDIR' }
   await inTemporaryFolder(place, signal, async (run, hideProgress) => {
-    const copy = await copyDatabase(source, run)
-    run.progress = () => 'preparing the dump'
+    const copy = copyDatabase(source, run).finally(() => {
+      run.progress = () => 'preparing the dump'
+    })
     await cleanCopy(copy, null, signal)
     let bytes = 0
     run.progress = () => `dumping: ${sizeText(bytes)} written`
     if (process.stdout.isTTY) hideProgress()
-    for (const piece of dumpOf(copy)) {
+    for (const piece of dumpOf(await copy)) {
       bytes += Buffer.byteLength(piece)
       if (!printSql(piece)) await once(process.stdout, 'drain', { signal })
       // Writes to a file do not wait, so let signals and errors of the output arrive.

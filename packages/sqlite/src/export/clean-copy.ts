@@ -8,27 +8,38 @@ import type { CleanFailure } from './clean-main.ts'
 /**
  * Removes Kontiki's tables, except a record of migrations, and the words of deleted rows from the
  * file `copy`. With `compactPath`, also writes the result to that new file, without free pages.
- * Settles when the process has ended.
+ * The process starts while `copy` is pending. Settles when both have ended.
  */
-export function cleanCopy(
-  copy: string,
+export async function cleanCopy(
+  copy: string | Promise<string>,
   compactPath: string | null,
   signal: AbortSignal,
 ): Promise<void> {
-  signal.throwIfAborted()
   // The path goes through `dist`, so that it also works when running from the sources.
   const program = packageFile(import.meta.url, '../../dist/export/clean-main.js', 'an export')
-  const args = ['--no-warnings', fileURLToPath(program), copy, compactPath ?? '']
+  const args = ['--no-warnings', fileURLToPath(program), compactPath ?? '']
   const options = { env: helperEnvironment(process.env), windowsHide: true }
-  return new Promise((resolve, reject) => {
-    const kill = (): void => void child.kill('SIGKILL')
-    const child = execFile(process.execPath, args, options, (error, report) => {
-      signal.removeEventListener('abort', kill)
-      if (signal.aborted) reject(signal.reason)
-      else if (error !== null) reject(new Error(`SQLite has ended: ${error.signal ?? error.code}`))
-      else if (report !== '') reject(Object.assign(new Error(), JSON.parse(report) as CleanFailure))
-      else resolve()
-    })
-    signal.addEventListener('abort', kill)
+  let onEnd = (_failure: unknown): void => {}
+  const ended = new Promise((resolve) => {
+    onEnd = resolve
   })
+  const child = execFile(process.execPath, args, options, (error, report) => {
+    if (error !== null) onEnd(new Error(`SQLite has ended: ${error.signal ?? error.code}`))
+    else onEnd(report && Object.assign(new Error(), JSON.parse(report) as CleanFailure))
+  })
+  const kill = (): void => void child.kill('SIGKILL')
+  signal.addEventListener('abort', kill)
+  try {
+    const path = await copy
+    signal.throwIfAborted()
+    // If the process has ended already, its status explains that better than a broken pipe.
+    child.stdin?.on('error', () => {}).end(path)
+    const failure = await ended
+    signal.throwIfAborted()
+    if (failure) throw failure
+  } finally {
+    signal.removeEventListener('abort', kill)
+    kill()
+    await ended
+  }
 }

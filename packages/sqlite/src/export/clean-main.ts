@@ -1,5 +1,9 @@
-/** The program behind `cleanCopy`. After a failure, it prints the code and the message as JSON. */
+/**
+ * The program behind `cleanCopy`. It reads the path of the copy from its input. After a failure, it
+ * prints the code and the message as JSON.
+ */
 import { writeFileSync } from 'node:fs'
+import { text } from 'node:stream/consumers'
 import { type Driver, openDriver, quotedName } from '../engine/driver.ts'
 import { codeOf } from '../engine/errors.ts'
 import { requotedDefinitions } from '../engine/foreign-definitions.ts'
@@ -44,7 +48,10 @@ function writeCompactFile(file: Driver, path: string): void {
   file.prepare('VACUUM INTO ?').run(path)
 }
 
-const [copy = '', compactPath = ''] = process.argv.slice(2)
+const [compactPath = ''] = process.argv.slice(2)
+const copy = await text(process.stdin)
+// The command has ended before it had a copy.
+if (copy === '') process.exit(0)
 try {
   const file = openDriver(copy)
   clean(file)
