@@ -93,7 +93,7 @@ export const serverCommands: CommandGroup = {
     {
       name: 'backup',
       summary: 'write a consistent copy of a running cluster to a file',
-      load: async () => (await import('./commands/backup.ts')).backupCommand(),
+      load: async () => (await import('./commands/save-backup.ts')).backupCommand(),
     },
     {
       name: 'restore',

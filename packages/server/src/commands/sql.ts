@@ -40,10 +40,10 @@ import { Interrupted } from '../cli/signals.ts'
 import { readSwitchFromEnv } from '../cli/switches.ts'
 import { viewOf } from '../diagnosis/cluster-view.ts'
 import { summarizeMachines } from '../diagnosis/machines.ts'
-import { statementTimeoutMs } from '../service/libsql-port.ts'
+import { statementTimeoutMs } from '../service/libsql-http.ts'
 import { exportDatabase } from './sql-export.ts'
 import { parseExport } from './sql-export-request.ts'
-import { type ListenFlags, serveLibsql } from './sql-listen.ts'
+import type { ListenFlags } from './sql-listen.ts'
 import { requireAccessControl, unrestricted, whileRestricted } from './sql-restriction.ts'
 import { checkSpaces, readScript, StatementSplitter } from './sql-script.ts'
 import { clientsFor } from './status.ts'
@@ -176,6 +176,8 @@ async function serveIfReachable(
   await db.get('SELECT 1').catch((error: unknown) => {
     throw new Error(problemOf(error, flags))
   })
+  // The port needs `node:http`, whose import would delay each start of the shell.
+  const { serveLibsql } = await import('./sql-listen.ts')
   const portFlags = { ...listenFlags, clusterHasTls: await hasTls(flags) }
   if (flags.user === undefined) return await serveLibsql(db, portFlags)
   if (flags.dataDir !== undefined) throw unrestricted('use --servers in place of --data-dir')

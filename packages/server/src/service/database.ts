@@ -12,13 +12,8 @@ import { closeSteps, realTime, whyUnhealthy } from 'kontiki/internal/library'
 import { featuresOfMachine } from 'kontiki/internal/state-machine'
 import { type RunningStore, type StoreMachines, withMachines } from 'kontiki/internal/store-api'
 import { createSqlMeter, reportRefusedTokens } from '../etcd/index.ts'
-import type { Handler } from './libsql-http.ts'
-import {
-  lastRequestMs,
-  loadCertificate,
-  openLibsqlPort,
-  statementTimeoutMs,
-} from './libsql-port.ts'
+import { type Handler, statementTimeoutMs } from './libsql-http.ts'
+import { lastRequestMs, loadCertificate, openLibsqlPort } from './libsql-port.ts'
 import type { ServerLog } from './log.ts'
 import { bindHostOf } from './ports.ts'
 import { databaseName, type ServeSettings } from './settings.ts'

@@ -5,6 +5,9 @@ import type { IncomingMessage, ServerResponse } from 'node:http'
 
 export type Handler = (request: Request) => Promise<Response>
 
+/** The default time limit of a statement. */
+export const statementTimeoutMs = 30_000
+
 /** A client shows only the status of a failed handshake, so accept it, and close with a reason. */
 export function refuseWebSocket({ headers, socket }: IncomingMessage): void {
   const key = `${headers['sec-websocket-key']}258EAFA5-E914-47DA-95CA-C5AB0DC85B11`

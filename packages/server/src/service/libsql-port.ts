@@ -14,9 +14,6 @@ import { reasonFor, systemReason } from '../cli/errors.ts'
 import { forward, type Handler, refuseWebSocket } from './libsql-http.ts'
 import { RefusedTokens } from './sql-tokens.ts'
 
-/** The default time limit of a statement. */
-export const statementTimeoutMs = 30_000
-
 /** A closing port still answers one request on each connection that sends it within this time. */
 export const lastRequestMs = 1000
 

@@ -1,0 +1,80 @@
+/** `kontiki backup` copies a running cluster into a file. */
+import { open, rm } from 'node:fs/promises'
+import { Command } from 'commander'
+import { type Admin, openAdmin } from 'kontiki'
+import { isOutOfSpace, noSpaceText, sizeText } from 'kontiki/internal/base/space.js'
+import { renameDurably, syncFile } from 'kontiki/internal/disk'
+import {
+  accessSettings,
+  addressList,
+  type ClusterFlags,
+  withClusterOptions,
+} from '../cli/arguments.ts'
+import { complain, systemReason } from '../cli/errors.ts'
+import { interruption } from '../cli/signals.ts'
+import { isBackupFile } from './backup-file.ts'
+import { newPartialPath, requireReplaceable } from './output-file.ts'
+
+export function backupCommand(): Command {
+  return withClusterOptions(new Command('backup'))
+    .description(
+      'Writes a consistent copy of a running cluster to a file. It contains every change that ' +
+        'was completed before. `kontiki restore` creates a new cluster from it.',
+    )
+    .argument('<file>', 'the file to write; an existing one is replaced when the copy is complete')
+    .action(backup)
+}
+
+async function backup(file: string, given: ClusterFlags): Promise<void> {
+  const signal = interruption()
+  const admin = openAdmin({ servers: addressList(given.servers), ...accessSettings(given) })
+  try {
+    const bytes = await writeBackup(file, admin, signal)
+    process.stdout.write(`${file}: ${sizeText(bytes)}\n`)
+  } catch (error) {
+    signal.throwIfAborted()
+    throw error
+  } finally {
+    await admin.close()
+  }
+}
+
+/** Interval between two lines of progress. Most backups are complete before the first. */
+const progressIntervalMs = 2000
+
+/** Writes a backup and returns its size. The file gets its final name once it is durable. */
+async function writeBackup(file: string, admin: Admin, signal: AbortSignal): Promise<number> {
+  await requireReplaceable(file, { name: 'a file of kontiki backup', matches: isBackupFile })
+  const partial = newPartialPath(file)
+  let shownAt = performance.now()
+  let totalBytes = 0
+  const writing = <Result>(action: () => Promise<Result>): Promise<Result> =>
+    action().catch((error) => {
+      if (isOutOfSpace(error)) throw new Error(noSpaceText(file, 'the backup', totalBytes))
+      throw new Error(`cannot write ${file}: ${systemReason(error)}`)
+    })
+  const onProgress = (bytes: number, total: number): void => {
+    totalBytes = total
+    if (performance.now() < shownAt + progressIntervalMs) return
+    shownAt = performance.now()
+    complain('kontiki backup', `${sizeText(bytes)} of ${sizeText(total)}`)
+  }
+  const output = await writing(() => open(partial, 'w', 0o600))
+  let size = 0
+  try {
+    try {
+      for await (const part of admin.backup({ signal, onProgress })) {
+        await writing(() => output.writeFile(part))
+        size += part.length
+      }
+      await writing(() => syncFile(output))
+    } finally {
+      await output.close()
+    }
+    await writing(() => renameDurably(partial, file))
+  } catch (error) {
+    await rm(partial, { force: true })
+    throw error
+  }
+  return size
+}
