@@ -41,7 +41,7 @@ export type MachineReplicaSettings<Commands, Queries> = Omit<
 
 /** The result of `defineMachine`. Its class is not imported, because that needs Node.js. */
 interface DefinedMachine<Commands, Queries> {
-  create(): StateMachine
+  create(): StateMachine<unknown, unknown, unknown>
   callsOf(
     target: Pick<KontikiReplica, 'propose' | 'query'>,
     time: CallClock & { readonly timeoutMs: number },
