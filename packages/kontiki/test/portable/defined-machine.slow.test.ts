@@ -170,6 +170,27 @@ test('ready rejects if a migration fails, and the old version keeps working', as
   expect(await b.commands.add(1)).toBe(3)
 })
 
+test('a state that keeps a chunk of its snapshot does not change that snapshot', async () => {
+  const machine = defineMachine({
+    version: 1,
+    state: (): Uint8Array => new Uint8Array(1),
+    commands: { add: (bytes, amount: number) => bytes.fill((bytes[0] ?? 0) + amount)[0] },
+    snapshot: (bytes) => [bytes.slice()],
+    restore: ([bytes]) => bytes as Uint8Array,
+  })
+  const members = new Members()
+  const former = await members.openWith('a', machine, { voters: ['a'] })
+  await former.commands.add(1)
+  await former.takeSnapshot()
+  await former.close()
+  const a = await members.openWith('a', machine)
+  await a.commands.add(1)
+  const b = await members.openWith('b', machine, { join: true })
+  await a.addServer('b')
+  await a.removeServer('a')
+  expect(await b.commands.add(1)).toBe(3)
+})
+
 test('a storage and its copy open only with their own kind of state machine', async () => {
   const [members, alone] = [new Members(), { voters: ['a'] }]
   const a = await members.openWith('a', first, alone)

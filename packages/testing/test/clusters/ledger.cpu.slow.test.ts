@@ -87,7 +87,8 @@ test('the ledger keeps its sum', { timeout: 600_000 }, async () => {
     for (const kind of ['added', 'removed', 'replaced'] as const) total[kind] += changes[kind]
   }
   process.stdout.write(`changes of members in ${seeds.length} seeds: ${JSON.stringify(total)}\n`)
-  expect(Math.min(...Object.values(total))).toBeGreaterThan(0)
+  expect(Object.values(total).reduce(add)).toBeGreaterThan(seeds.length)
+  if (wantsAllCases) expect(Math.min(...Object.values(total))).toBeGreaterThan(seeds.length / 4)
 })
 
 test('most seeds find a snapshot that loses money', { timeout: 600_000 }, async () => {
