@@ -19,8 +19,8 @@ const growthSlackBytes = 256
 /** Up to this many bytes, a loop copies faster than `Uint8Array.set`, which needs a subarray. */
 const loopCopyBytesMax = 64
 
-/** Strings of up to this many UTF-16 units have a UTF-8 length that fits into one byte. */
-const shortTextLengthMax = 42
+/** An ASCII string of up to this length has a length prefix of one byte. */
+const shortTextLengthMax = 127
 
 export class ByteWriter {
   #bytes: Uint8Array | null
@@ -93,19 +93,23 @@ export class ByteWriter {
 
   /** Writes a string in UTF-8, with its length in bytes as a prefix. */
   text(value: string): this {
+    return this.tryShortAscii(value) ? this : this.bytes(utf8Encode(value))
+  }
+
+  /** Like {@link text}, without an allocation. For any other string, it writes nothing. */
+  tryShortAscii(value: string): boolean {
     const { length } = value
-    if (length > shortTextLengthMax) return this.bytes(utf8Encode(value))
+    if (length > shortTextLengthMax) return false
     const bytes = this.#reserve(1 + length)
     let at = this.#length
     bytes[at++] = length
     for (let i = 0; i < length; i++) {
       const unit = value.charCodeAt(i)
-      // Not ASCII: encode the whole string. The bytes written so far are overwritten.
-      if (unit >= 0x80) return this.bytes(utf8Encode(value))
+      if (unit >= 0x80) return false
       bytes[at++] = unit
     }
     this.#length = at
-    return this
+    return true
   }
 
   /** Writes bytes without a length prefix. */

@@ -79,7 +79,7 @@ const tags = { null: 0, false: 1, true: 2, count: 3, float: 4, bigint: 5, text: 
 const arrayTag = 8
 const objectTag = 9
 const depthMax = 100
-/** Up to this length, a loop converts a text faster than a call to Node. */
+/** Up to this length, a loop decodes a text faster than a call to Node. */
 const shortTextLengthMax = 12
 const floatView = new DataView(new ArrayBuffer(8))
 const floatBytes = new Uint8Array(floatView.buffer)
@@ -102,17 +102,19 @@ export function encodeEach(values: readonly unknown[]): Uint8Array {
 export function* encodeInSteps(value: unknown, levels: number): Steps<Uint8Array> {
   const writer = new ByteWriter()
   const pace = new Pace()
-  function* writeInSteps(part: unknown, depth: number): Steps<void> {
-    if (Array.isArray(part) && depth < levels) {
-      writer.byte(arrayTag).number(part.length)
-      for (const item of part) yield* writeInSteps(item, depth + 1)
-      return
+  const isSplit = (part: unknown, depth: number): part is unknown[] =>
+    Array.isArray(part) && depth < levels
+  function* writeInSteps(items: readonly unknown[], depth: number): Steps<void> {
+    writer.byte(arrayTag).number(items.length)
+    for (const item of items) {
+      const lengthBefore = writer.length
+      if (isSplit(item, depth)) yield* writeInSteps(item, depth + 1)
+      else write(writer, item, depth)
+      if (pace.spend(4 + 8 * workOfBytes(writer.length - lengthBefore))) yield
     }
-    const lengthBefore = writer.length
-    write(writer, part, depth)
-    if (pace.spend(4 + 8 * workOfBytes(writer.length - lengthBefore))) yield
   }
-  yield* writeInSteps(value, 0)
+  if (isSplit(value, 0)) yield* writeInSteps(value, 1)
+  else write(writer, value, 0)
   return writer.finish()
 }
 
@@ -125,21 +127,37 @@ export function encodeCommand(command: unknown): Uint8Array {
   return writer.finishIn(commandSlab)
 }
 
+const partSlab = new Slab()
+
+/** A value that is encoded once. As a part of another value, it stands for the original. */
+export class Encoded {
+  readonly bytes: Uint8Array
+
+  constructor(value: unknown) {
+    const writer = new ByteWriter()
+    write(writer, value, 0)
+    this.bytes = writer.finishIn(partSlab)
+  }
+}
+
 function write(writer: ByteWriter, value: unknown, depth: number): void {
   if (depth > depthMax) throw new SqlError('BAD_INPUT', 'a value is nested too deeply')
   if (value === null) writer.byte(tags.null)
   else if (typeof value === 'string') writeText(writer.byte(tags.text), value)
   else if (typeof value === 'boolean') writer.byte(value ? tags.true : tags.false)
   else if (typeof value === 'bigint') writer.byte(tags.bigint).text(String(value))
-  else if (isBytes(value)) writer.byte(tags.bytes).bytes(value)
   else if (typeof value === 'number' && !Number.isNaN(value)) {
-    floatView.setFloat64(0, value)
     if (Number.isSafeInteger(value) && value >= 0) writer.byte(tags.count).number(value)
-    else writer.byte(tags.float).raw(floatBytes)
+    else {
+      floatView.setFloat64(0, value)
+      writer.byte(tags.float).raw(floatBytes)
+    }
   } else if (Array.isArray(value)) {
     writer.byte(arrayTag).number(value.length)
-    for (const item of value) write(writer, item, depth + 1)
-  } else if (isPlainObject(value)) {
+    for (let i = 0; i < value.length; i++) write(writer, value[i], depth + 1)
+  } else if (isBytes(value)) writer.byte(tags.bytes).bytes(value)
+  else if (value instanceof Encoded) writer.raw(value.bytes)
+  else if (isPlainObject(value)) {
     const entries = Object.entries(value).filter(([, item]) => item !== undefined)
     writer.byte(objectTag).number(entries.length)
     for (const [name, item] of entries) write(writer.text(name), item, depth + 1)
@@ -147,8 +165,7 @@ function write(writer: ByteWriter, value: unknown, depth: number): void {
 }
 
 function writeText(writer: ByteWriter, text: string): void {
-  if (text.length <= shortTextLengthMax) writer.text(text)
-  else writer.bytes(Buffer.from(text))
+  if (!writer.tryShortAscii(text)) writer.bytes(Buffer.from(text))
 }
 
 export function isPlainObject(value: unknown): value is Record<string, unknown> {
@@ -200,14 +217,25 @@ function read(reader: ByteReader, depth: number): unknown {
     const digits = reader.text()
     return /^-?\d{1,1000}$/.test(digits) ? BigInt(digits) : reader.fail()
   }
-  if (tag !== arrayTag && tag !== objectTag) throw malformed()
+  if (tag === arrayTag) return readArray(reader, depth + 1)
+  if (tag !== objectTag) throw malformed()
   const names: string[] = []
   const items: unknown[] = []
   for (let left = reader.number(); left > 0; left--) {
-    if (tag === objectTag) names.push(reader.text())
+    names.push(reader.text())
     items.push(read(reader, depth + 1))
   }
-  return tag === arrayTag ? items : objectOf(names, items)
+  return objectOf(names, items)
+}
+
+/** An array that grows from empty gets room for this many items, which most arrays do not need. */
+const presizedLengthMax = 16
+
+function readArray(reader: ByteReader, depth: number): unknown[] {
+  const length = reader.number()
+  const items: unknown[] = length <= presizedLengthMax ? new Array(length) : []
+  for (let i = 0; i < length; i++) items[i] = read(reader, depth)
+  return items
 }
 
 /** Decodes UTF-8, with U+FFFD for invalid bytes. */
