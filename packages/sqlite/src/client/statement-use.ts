@@ -18,7 +18,36 @@ const usualProbes = new Set<PropertyKey>(['length', 'schedule'])
 
 export type Settled = { readonly value: unknown } | { readonly error: unknown }
 
-export class StatementUse implements ProxyHandler<object> {
+/** All promises share this getter, because one for each would give each its own hidden class. */
+const enumeratedProperty: PropertyDescriptor = {
+  enumerable: true,
+  get(this: object): unknown {
+    return Object.getPrototypeOf(this)[enumerated]
+  },
+}
+
+/** Reports the reads of one promise at a time. V8 needs a new hidden class for each prototype. */
+class Watcher implements ProxyHandler<object> {
+  use: StatementUse | null = null
+  readonly prototype: object = new Proxy(inheritsFromPromise, this)
+
+  get(prototype: object, key: PropertyKey, promise: unknown): unknown {
+    this.use?.noteGet(key)
+    return this.has(prototype, key) ? Reflect.get(prototype, key, promise) : undefined
+  }
+
+  has(prototype: object, key: PropertyKey): boolean {
+    if (key in prototype) return true
+    // Node looks for symbols of its own on a promise, and no result has any.
+    if (typeof key !== 'symbol' || conversions.has(key)) this.use?.noteRead(key)
+    return false
+  }
+}
+
+const idleWatchers: Watcher[] = []
+const idleWatchersMax = 16
+
+export class StatementUse {
   /** Whether the program has awaited the promise, or has attached a handler. */
   isAwaited = false
   /** Null while the statement runs. */
@@ -34,15 +63,26 @@ export class StatementUse implements ProxyHandler<object> {
   readonly #countStatements: () => number
   readonly #method: string
   readonly #sql: unknown
+  readonly #promise: object
+  readonly #watcher = idleWatchers.pop() ?? new Watcher()
 
   constructor(promise: object, countStatements: () => number, method: string, sql: unknown) {
     this.#startedAt = countStatements()
     this.#countStatements = countStatements
     this.#method = method
     this.#sql = sql
-    const get = (): void => this.#noteRead(enumerated)
-    Object.defineProperty(promise, enumerated, { get, enumerable: true })
-    Object.setPrototypeOf(promise, new Proxy(inheritsFromPromise, this))
+    this.#promise = promise
+    this.#watcher.use = this
+    Object.defineProperty(promise, enumerated, enumeratedProperty)
+    Object.setPrototypeOf(promise, this.#watcher.prototype)
+  }
+
+  /** Stops recording, so that another statement can have the watcher. Call it at most once. */
+  release(): void {
+    this.#watcher.use = null
+    // A program can have frozen the promise, which then keeps its prototype.
+    const isDetached = Reflect.setPrototypeOf(this.#promise, Promise.prototype)
+    if (isDetached && idleWatchers.length < idleWatchersMax) idleWatchers.push(this.#watcher)
   }
 
   /** Describes the statement for an error, without the values in its text. */
@@ -83,22 +123,14 @@ export class StatementUse implements ProxyHandler<object> {
     return [...this.#readKeys].filter(([key]) => conversions.has(key) || Object.hasOwn(result, key))
   }
 
-  get(prototype: object, key: PropertyKey, promise: unknown): unknown {
+  noteGet(key: PropertyKey): void {
     // `await` reads this property, and so does `then`, however it is called.
     if (key === 'constructor') this.isAwaited = true
     if (key === 'constructor' || key === 'then') this.#recognizedAt ??= this.#countStatements()
     if (key === 'then' && !this.isAwaited) this.#watchForReturn()
-    return this.has(prototype, key) ? Reflect.get(prototype, key, promise) : undefined
   }
 
-  has(prototype: object, key: PropertyKey): boolean {
-    if (key in prototype) return true
-    // Node looks for symbols of its own on a promise, and no result has any.
-    if (typeof key !== 'symbol' || conversions.has(key)) this.#noteRead(key)
-    return false
-  }
-
-  #noteRead(key: PropertyKey): void {
+  noteRead(key: PropertyKey): void {
     this.#readKeys ??= new Map()
     if (!this.#readKeys.has(key)) this.#readKeys.set(key, this.#countStatements())
   }

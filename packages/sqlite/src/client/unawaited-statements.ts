@@ -123,13 +123,16 @@ export class UnawaitedStatements {
 
   #settle(use: StatementUse, settled: Settled): void {
     use.settled = settled
-    if (use.isAwaited && !use.mayBeMistaken) this.#statements.delete(use)
+    if (use.isAwaited && !use.mayBeMistaken) {
+      this.#statements.delete(use)
+      use.release()
+    }
     if ('error' in settled && !this.#isClosed) {
       this.#unhandled.watch(settled.error)
       this.#hasNewFailure = true
     }
     this.#runningCount -= 1
-    if (this.#runningCount > 0) return
+    if (this.#runningCount > 0 || this.#onIdle.length === 0) return
     for (const resolve of this.#onIdle.splice(0)) resolve()
   }
 
