@@ -82,7 +82,7 @@ export const mutantsOfTransactions = [
   {
     name: 'read-counter-is-no-condition',
     file: `${sqlite}/client/recorded-statement.ts`,
-    replace: 'this.#isCounterRead[name] = true',
+    replace: 'else this.#isRowidRead = true',
     by: '',
     bug: 'the program uses a rowid that another write has taken',
     tests,
@@ -98,7 +98,7 @@ export const mutantsOfTransactions = [
   {
     name: 'batch-condition-unchecked',
     file: `${sqlite}/client/transaction.ts`,
-    replace: "this.#statementsByResult.get(table)?.read('changes')",
+    replace: "statementOf(table)?.read('changes')",
     by: 'void table',
     bug: 'expectRows holds in the trial, and not at the commit',
     tests,

@@ -17,7 +17,7 @@ export const mutantsOfStreams = [
   },
   {
     name: 'script-rounds-large-integers',
-    file: `${source}/hrana/literal-inserts.ts`,
+    file: `${source}/client/literal-inserts.ts`,
     replace: 'Number.isSafeInteger(Number(integer))',
     by: 'Number.isInteger(Number(integer))',
     bug: 'a long script stores an id above 2^53 with other digits',

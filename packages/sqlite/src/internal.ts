@@ -1,6 +1,7 @@
 /** What the commands and the simulator need. It is not for users. */
 
-export { loadLeadingDump } from './dump/dump.ts'
+export { isPlainChange } from './client/statement-series.ts'
+export { loadLeadingDump, type StatementToRun } from './dump/dump.ts'
 export type { ScriptStatement } from './dump/dump-reader.ts'
 export { definitionNames } from './engine/definition.ts'
 export { type DriverName, openDriver } from './engine/driver.ts'

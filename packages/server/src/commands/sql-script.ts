@@ -1,5 +1,10 @@
 /** Reads a SQL script piece by piece, and finds its statements. */
-import { type ScriptStatement, splitScript, tokensOf } from '@kontiki/sqlite/internal'
+import {
+  isPlainChange,
+  type ScriptStatement,
+  splitScript,
+  tokensOf,
+} from '@kontiki/sqlite/internal'
 import { UserTextDecoder } from 'kontiki/internal/disk'
 import { sqliteMagic } from './backup-databases.ts'
 
@@ -17,17 +22,33 @@ export async function* readScript(input: AsyncIterable<Buffer>): AsyncGenerator<
     const lines = decoder.add(chunk).split('\n')
     lines[0] = unfinished + lines[0]
     unfinished = lines.pop() ?? ''
-    yield* splitter.add(lines)
+    yield* withJoins(splitter.add(lines))
   }
   unfinished += decoder.end()
   if (unfinished !== '') yield* splitter.add([unfinished])
   yield* splitter.end()
 }
 
+/** Marks the changes that another one follows. Those that the shell may refuse stay alone. */
+function withJoins(statements: readonly ScriptStatement[]): ScriptStatement[] {
+  const canJoin = statements.map(({ sql }) => isPlainChange(sql) && !isSuspect(sql))
+  return statements.map((one, i) =>
+    canJoin[i] && canJoin[i + 1] ? { ...one, joinsNext: true } : one,
+  )
+}
+
+function isSuspect(sql: string): boolean {
+  return sql.includes('\ufffd') || hasStraySpace(sql)
+}
+
+function hasStraySpace(sql: string): boolean {
+  if (sql.startsWith('.') || !/[\u00a0\u202f]/.test(sql)) return false
+  return tokensOf(sql).some(({ text }) => /^(?!['"`[]).*[\u00a0\u202f]/.test(text))
+}
+
 /** Throws for a no-break space outside quotes, which SQLite would read as part of a name. */
 export function checkSpaces(sql: string): void {
-  if (sql.startsWith('.') || !/[\u00a0\u202f]/.test(sql)) return
-  if (!tokensOf(sql).some(({ text }) => /^(?!['"`[]).*[\u00a0\u202f]/.test(text))) return
+  if (!hasStraySpace(sql)) return
   throw new Error('the SQL has a no-break space outside quotes; replace it with a plain space')
 }
 

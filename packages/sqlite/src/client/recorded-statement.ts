@@ -5,26 +5,52 @@
  */
 import { inspect } from 'node:util'
 import type { Call, Correction, Recorded } from '../engine/commands.ts'
-import { refusal } from '../engine/errors.ts'
-import type { PackedTable } from '../engine/values.ts'
+import { refusal, SqlError } from '../engine/errors.ts'
+import { memoized } from '../engine/sql-text.ts'
+import { decode, Encoded, type PackedTable, type Table } from '../engine/values.ts'
 
 export const counters = ['changes', 'lastInsertRowid'] as const
 
 type Counter = (typeof counters)[number]
 
+/** A copy of a call, so that later changes to the caller's values do not affect the commit. */
+export class CopiedCall extends Encoded {
+  readonly sql: string
+  readonly rows: Call[2]
+
+  constructor(sql: string, params: unknown, rows: Call[2]) {
+    if (typeof sql !== 'string') throw new SqlError('BAD_INPUT', 'the SQL must be a string')
+    super([sql, params, rows])
+    this.sql = sql
+    this.rows = rows
+  }
+
+  /** Returns the same query with the size limit of a large result. */
+  withHigherLimit(): CopiedCall {
+    const rows = this.rows === 'first' ? 'firstLarge' : 'allLarge'
+    return new CopiedCall(this.sql, this.decode()[1], rows)
+  }
+
+  decode(): Call {
+    return decode(this.bytes) as Call
+  }
+}
+
 export class RecordedStatement {
-  readonly call: Call
+  readonly call: CopiedCall
   #digest: Uint8Array
-  #values: Record<Counter, number | bigint>
-  readonly #isCounterRead: Record<Counter, boolean>
+  #changes: number | bigint
+  #rowid: number | bigint
+  #areChangesRead: boolean
+  #isRowidRead: boolean
 
   /** `table` is the result of a write; null for a statement that has no counters. */
-  constructor(call: Call, digest: Uint8Array, table: PackedTable | null) {
-    const [, , changes = 0, lastInsertRowid = 0] = table ?? []
+  constructor(call: CopiedCall, digest: Uint8Array, table: PackedTable | null) {
     this.call = call
     this.#digest = digest
-    this.#values = { changes, lastInsertRowid }
-    this.#isCounterRead = { changes: table === null, lastInsertRowid: table === null }
+    this.#changes = table?.[2] ?? 0
+    this.#rowid = table?.[3] ?? 0
+    this.#areChangesRead = this.#isRowidRead = table === null
   }
 
   get digest(): Uint8Array {
@@ -32,30 +58,45 @@ export class RecordedStatement {
   }
 
   toRecorded(): Recorded {
-    if (counters.every((name) => this.#isCounterRead[name])) return [this.call, this.#digest]
-    const unseen = (name: Counter) => (this.#isCounterRead[name] ? null : this.#values[name])
-    return [this.call, this.#digest, [unseen('changes'), unseen('lastInsertRowid')]]
+    return this.#withResult(this.call.decode()) as unknown as Recorded
+  }
+
+  /** Returns a value that has the same encoding as `toRecorded`, but is cheaper to encode. */
+  toEncodable(): unknown {
+    return this.#withResult(this.call)
+  }
+
+  #withResult(call: Call | CopiedCall): unknown[] {
+    if (this.#areChangesRead && this.#isRowidRead) return [call, this.#digest]
+    const changes = this.#areChangesRead ? null : this.#changes
+    return [call, this.#digest, [changes, this.#isRowidRead ? null : this.#rowid]]
   }
 
   read(name: Counter): number | bigint {
-    this.#isCounterRead[name] = true
-    return this.#values[name]
+    if (name === 'changes') this.#areChangesRead = true
+    else this.#isRowidRead = true
+    return name === 'changes' ? this.#changes : this.#rowid
   }
 
   /** Stores the counters of a replay. Returns false if one that the program read has changed. */
-  correct([, changes, lastInsertRowid, digest = this.#digest]: Correction): boolean {
-    const earlier = this.#values
-    this.#values = { changes, lastInsertRowid }
+  correct([, changes, rowid, digest = this.#digest]: Correction): boolean {
+    const isOutdated =
+      (this.#areChangesRead && changes !== this.#changes) ||
+      (this.#isRowidRead && rowid !== this.#rowid)
+    this.#changes = changes
+    this.#rowid = rowid
     this.#digest = digest
-    return counters.every(
-      (name) => !this.#isCounterRead[name] || earlier[name] === this.#values[name],
-    )
+    return !isOutdated
   }
 
-  /** Turns the counters of a result into properties that notice when they are read. */
+  /** Returns a copy of a result whose counters notice when they are read. */
   watch<Result extends object>(result: Result, isCommitUnderWay: () => boolean): Result {
-    return withGetters(result, counters, (name) => {
-      if (this.#isCounterRead[name] || !isCommitUnderWay()) return this.read(name)
+    // Adding the getters to a new object takes half as long as replacing the properties.
+    const { columns, rows } = result as Partial<Table>
+    const bare = (columns === undefined ? { rows } : { columns, rows }) as Result
+    return withGetters(bare, counters, (name) => {
+      const isRead = name === 'changes' ? this.#areChangesRead : this.#isRowidRead
+      if (isRead || !isCommitUnderWay()) return this.read(name)
       const reason =
         'the commit can still change it; read it before the commit, or await the commit'
       throw refusal(`the first read of ${name} during a commit`, reason)
@@ -63,21 +104,37 @@ export class RecordedStatement {
   }
 }
 
-/** Turns properties into getters. The object can still be changed and printed like a plain one. */
+const reader = Symbol('kontiki: reads a property')
+
+/** The accessors by name. Closures for each object would take most of the memory of a result. */
+const accessors = new Map<string, PropertyDescriptor>()
+const inspectProperty = { value: plainCopy }
+
+function accessorOf(name: string): PropertyDescriptor {
+  return {
+    enumerable: true,
+    configurable: true,
+    get(this: { [reader](name: string): unknown }) {
+      return this[reader](name)
+    },
+    set(value) {
+      Object.defineProperty(this, name, { value, writable: true })
+    },
+  }
+}
+
+/** Adds properties as getters. The object can still be changed and printed like a plain one. */
 export function withGetters<Result extends object, Name extends string>(
   result: Result,
   names: readonly Name[],
   read: (name: Name) => unknown,
 ): Result {
   for (const name of names) {
-    Object.defineProperty(result, name, {
-      get: () => read(name),
-      set(value) {
-        Object.defineProperty(this, name, { value, writable: true })
-      },
-    })
+    const accessor = memoized(accessors, name, () => accessorOf(name))
+    Object.defineProperty(result, name, accessor)
   }
-  return Object.defineProperty(result, inspect.custom, { value: plainCopy })
+  Object.defineProperty(result, reader, { value: read })
+  return Object.defineProperty(result, inspect.custom, inspectProperty)
 }
 
 function plainCopy(this: object): object {

@@ -4,11 +4,15 @@
  */
 import type { KontikiError, OperationSettings } from 'kontiki'
 import { Deadline } from 'kontiki/internal/library'
+import type { Call } from '../engine/commands.ts'
+import { SqlError } from '../engine/errors.ts'
 import type { StepRequest } from '../engine/requests.ts'
 import { repeat } from '../engine/runtime.ts'
+import { answerOrThrow, type TrialEnd } from '../engine/trial.ts'
 import { type CopyLag, stallCheckMs } from './copy-lag.ts'
 import { askForStep } from './large-results.ts'
 import {
+  ask,
   isTooLargeToSend,
   latestIndex,
   type OwnRequests,
@@ -29,6 +33,8 @@ export class TrialRouter {
   #hasUsedLeader = false
   /** Whether the leader has refused a request that only the copy can answer. */
   #needsCopy = false
+  /** Whether the open trial may be in the copy that this member has in another thread. */
+  #mayBeInThread = false
   /** The number of requests to the leader, and their total time. */
   #leaderRequests = 0
   #leaderMs = 0
@@ -42,6 +48,11 @@ export class TrialRouter {
 
   get hasUsedLeader(): boolean {
     return this.#hasUsedLeader
+  }
+
+  /** Whether the last statement has cost a request to the leader. */
+  get usesLeader(): boolean {
+    return this.#usesLeader
   }
 
   /** Makes the next statements see the commands through `index`. */
@@ -58,22 +69,59 @@ export class TrialRouter {
     this.#roundTripMs = route.runtime.now() - sentAt
   }
 
+  /** Unless `usesLeader`, runs a statement in the copy's open trial. Null if it needs `send`. */
+  runAtOnce(request: StepRequest): TrialEnd | null {
+    const own = this.#route.copy?.requests
+    return own && own.index() >= this.#index ? own.answerAtOnce(request) : null
+  }
+
+  /** Sends several statements to the leader. Resolves with no ends if they must go one by one. */
+  async sendSeries(
+    first: StepRequest,
+    following: readonly Call[],
+    limits: OperationSettings,
+  ): Promise<TrialEnd[]> {
+    const request = { ...first, kind: 'steps', following } as const
+    try {
+      return (await this.#timed(() => ask(this.#route, request, limits))) as TrialEnd[]
+    } catch (error) {
+      // A leader of release 0.10.0 lacks this request.
+      if (error instanceof SqlError || isTooLargeToSend(error as KontikiError)) return []
+      throw error
+    }
+  }
+
   readonly send = async (request: StepRequest, limits: OperationSettings): Promise<unknown> => {
     const route = this.#route
-    const own = await this.#usableCopy(request, limits)
+    if (route.copy?.continueTrial && request.from > 0 && this.#mayBeInThread) {
+      const end = await route.copy.continueTrial(request)
+      if (end !== null) return answerOrThrow(end)
+    }
+    // Only a request to the leader opens a trial in the thread, which then has the latest rows.
+    this.#mayBeInThread = request.from === 0 && request.place === 'server'
+    const own = route.copy === null ? null : await this.#usableCopy(request, limits)
     this.#usesLeader = own === null
     if (own !== null) return this.#runInCopy(own, request)
     this.#hasUsedLeader = true
-    const sentAt = route.runtime.now()
-    const answer = await askForStep(route, request, limits).catch((error: KontikiError) => {
-      if (!isTooLargeToSend(error) || !route.copy?.requests) throw error
+    try {
+      return await this.#timed(() => askForStep(route, request, limits))
+    } catch (error) {
+      if (!isTooLargeToSend(error as KontikiError) || !route.copy?.requests) throw error
       // The leader has not kept an answer that is too large for the network.
       this.#needsCopy = true
       return ['again', request.place]
-    })
-    this.#leaderRequests += 1
-    this.#leaderMs += route.runtime.now() - sentAt
-    return answer
+    }
+  }
+
+  async #timed(askLeader: () => Promise<unknown>): Promise<unknown> {
+    const { runtime } = this.#route
+    const sentAt = runtime.now()
+    try {
+      return await askLeader()
+    } finally {
+      this.#leaderRequests += 1
+      this.#leaderMs += runtime.now() - sentAt
+    }
   }
 
   async #usableCopy(

@@ -12,6 +12,8 @@ export interface ScriptStatement {
   readonly isUnterminated?: boolean
   /** Whether the statement is not in the input, but frames an export of Cloudflare D1. */
   readonly isFrame?: boolean
+  /** Whether the next statement has been read too, and the two can be sent together. */
+  readonly joinsNext?: boolean
 }
 
 interface DumpFormat {

@@ -21,7 +21,7 @@ import {
   sparingOtherCounters,
 } from './dump-statements.ts'
 
-interface StatementToRun extends ScriptStatement {
+export interface StatementToRun extends ScriptStatement {
   /** If the statement fails, roll back and call this. The script continues unless it rejects. */
   readonly recover?: (error: unknown) => Promise<void>
 }
@@ -95,7 +95,7 @@ async function* runExport({ body, rest }: Dump): AsyncGenerator<StatementToRun> 
   for (let i = 0; ; i++) {
     const statement: ScriptStatement = body[i] ?? (await rest.next()).value
     if (statement.sql === 'COMMIT') return
-    if (!isStatistics(statement.sql)) yield { ...statement, recover }
+    if (!isStatistics(statement.sql)) yield { ...statement, joinsNext: false, recover }
   }
 }
 
@@ -112,7 +112,9 @@ async function* runOrLoad(db: Database, reader: DumpReader): AsyncGenerator<Stat
       isLoaded = true
     }
     const dump = reader.finding === 'noDump' ? [] : reader.head
-    yield { ...statement, sql: sparingOtherCounters(statement.sql, dump), recover }
+    // `recover` loads the statements after the head too, so the caller must not take them early.
+    const joinsNext = statement.joinsNext === true && i + 1 < reader.head.length
+    yield { ...statement, sql: sparingOtherCounters(statement.sql, dump), joinsNext, recover }
   }
 }
 

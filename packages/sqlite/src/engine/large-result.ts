@@ -19,11 +19,6 @@ export function isLargeCall([, , rows]: Call): boolean {
   return rows === 'allLarge' || rows === 'firstLarge'
 }
 
-export function withUsualLimit(call: Call): Call {
-  const [sql, params, rows] = call
-  return isLargeCall(call) ? [sql, params, rows === 'firstLarge' ? 'first' : 'all'] : call
-}
-
 export class LargeResult {
   /** The encoded rows; empty unless they are kept. */
   readonly chunks: Uint8Array[] = []

@@ -49,6 +49,7 @@ export interface KeyHost {
 }
 
 const changeVerbs = /^(insert|replace|update|delete|with)$/
+const rowVerbs = /^(select|insert|replace|update|delete|with)$/
 const schemaVerbs = /^(create|alter|drop|rollback)$/
 const adoptionMessage = 'kontiki: a row has taken over child rows'
 
@@ -77,8 +78,31 @@ export class TransactionKeys {
   }
 
   /** Runs a statement of the program by calling `execute`, unless it is the pragma. */
-  async run(sql: string, execute: () => Promise<PackedTable>, host: KeyHost): Promise<PackedTable> {
+  run(
+    sql: string,
+    execute: () => PackedTable | Promise<PackedTable>,
+    hostOf: () => KeyHost,
+  ): PackedTable | Promise<PackedTable> {
     const ofConnection = this.#expectationOf(sql)
+    const verb = firstWordOf(sql)
+    const isExpected = (this.#hasOwnOff ? 'off' : ofConnection) === this.#setting
+    const hasChecks = this.#grownOrphans.size > 0 || this.#refills !== null
+    if (!isExpected || hasChecks || !rowVerbs.test(verb))
+      return this.#runWithChecks(sql, ofConnection, async () => execute(), hostOf())
+    this.#lastVerb = verb
+    return execute()
+  }
+
+  get #setting(): KeySetting {
+    return this.areEnforced ? 'on' : 'off'
+  }
+
+  async #runWithChecks(
+    sql: string,
+    ofConnection: Expectation,
+    execute: () => Promise<PackedTable>,
+    host: KeyHost,
+  ): Promise<PackedTable> {
     const setting = parseForeignKeys(sql)
     if (setting !== null) {
       this.#hasOwnOff = setting === 'off'
@@ -95,7 +119,7 @@ export class TransactionKeys {
     if (this.#refills?.hasOldChildren)
       await this.#refills.followOldChildren(sql, this.#lastVerb, (key) => hasChildRows(key, host))
     try {
-      if (expected === (this.areEnforced ? 'on' : 'off')) return await execute()
+      if (expected === this.#setting) return await execute()
       this.#hasMetUnknownSetting ||= expected === 'unknown'
       if (changeVerbs.test(verb)) return await this.#runIfHarmless(sql, expected, execute, host)
       await this.#prepareDrop(droppedTable(sql), host)

@@ -1,7 +1,8 @@
 /** The connection of the shell, whose scripts contain BEGIN and COMMIT. */
-import type { OperationSettings } from 'kontiki'
+import { KontikiError, type OperationSettings } from 'kontiki'
 import type { Database } from '../client/database.ts'
-import type { OpenTransaction } from '../client/transaction.ts'
+import { literalBinder, withLiteralsBound } from '../client/literal-inserts.ts'
+import { type OpenTransaction, runScript } from '../client/transaction.ts'
 import { needsEarlierInsert } from '../engine/counters.ts'
 import { refusal, SqlError } from '../engine/errors.ts'
 import { parseForeignKeys } from '../engine/pragma.ts'
@@ -13,6 +14,13 @@ import {
   type Session,
   transactionControl,
 } from './session.ts'
+
+/** Fewer inserts do not repay the query for `batchObstacles`. */
+const batchedInsertsMin = 10
+
+/** Finds definitions with which an insert could have another effect in a batch than alone. */
+const batchObstacles = `SELECT 1 FROM sqlite_schema WHERE sql LIKE '%deferred%'
+  OR sql LIKE '%last_insert_rowid%' OR sql LIKE '%changes%(%)%' LIMIT 1`
 
 /** Runs statements in its open transaction if it has one, and otherwise one by one. */
 export class ShellSession {
@@ -45,4 +53,51 @@ export class ShellSession {
     } else if (control === 'commit') throw new SqlError('SQLITE_ERROR', 'no transaction is open')
     return noResult
   }
+
+  /**
+   * Has the effect of `execute` on each of these statements, which `isPlainChange` must accept, but
+   * sends them together. Passes on each result, and rejects at the first failure.
+   */
+  async executeChanges(texts: readonly string[], onResult: (table: Table) => void): Promise<void> {
+    if (this.#transaction !== null) return await runScript(this.#transaction, texts, onResult)
+    for (const run of runsOfInserts(texts)) {
+      const tables = run.length < batchedInsertsMin ? null : await this.#tryAsBatch(run)
+      if (tables === null) for (const sql of run) onResult(await this.execute(sql))
+      else for (const table of tables) onResult(table)
+    }
+  }
+
+  /** Commits inserts at once. Resolves with null if each needs a commit of its own. */
+  async #tryAsBatch(inserts: readonly string[]): Promise<Table[] | null> {
+    const session = this.#session
+    if (session.foreignKeys.setting !== 'on') return null
+    const bindLiterals = literalBinder()
+    try {
+      if ((await session.table(batchObstacles)).rows.length > 0) return null
+      return await session.tables(inserts.map((sql) => bindLiterals({ sql, params: [] })))
+    } catch (error) {
+      if (!(error instanceof KontikiError)) throw error
+      // One by one, the inserts before the failing one stay, and the error is that of its line.
+      if (error instanceof SqlError && error.outcome === 'notApplied') return null
+      if (error.outcome === 'unknown')
+        error.message += `; it was sent together with the next ${inserts.length - 1} statements`
+      throw error
+    }
+  }
+}
+
+/** Groups successive inserts of literals. Any other statement may take long, and stays alone. */
+function runsOfInserts(texts: readonly string[]): string[][] {
+  const runs: string[][] = []
+  let inserts: string[] | null = null
+  for (const sql of texts) {
+    if (withLiteralsBound({ sql, params: [] }).sql === sql) {
+      inserts = null
+      runs.push([sql])
+    } else if (inserts === null) {
+      inserts = [sql]
+      runs.push(inserts)
+    } else inserts.push(sql)
+  }
+  return runs
 }

@@ -4,8 +4,12 @@
  * later entries of the log wait meanwhile, including those of the store's keys.
  */
 import { memoized } from '../engine/sql-text.ts'
-import type { SqlValue } from '../engine/values.ts'
-import type { BoundStatement } from './results.ts'
+import type { Params, SqlValue } from '../engine/values.ts'
+
+interface BoundStatement {
+  readonly sql: string
+  readonly params: Params
+}
 
 /** A longer statement stays as it is, so that it has neither too many values nor too much work. */
 const sqlLengthMax = 32 * 1024
