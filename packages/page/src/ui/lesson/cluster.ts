@@ -7,7 +7,7 @@ import { type Report, Reports } from '../../engine/reports.ts'
 import { fetchLimitedToken, hasConsole, supportedCommands, tokenHeaders } from '../shared/server.ts'
 import * as player from './player.ts'
 
-/** Why the last action was rejected; null if it was not. */
+/** Why the last action was rejected, or has no response; null if it has succeeded. */
 export const refusal: Signal<string | null> = signal(null)
 
 /** Whether the event stream from the servers is connected. */
@@ -28,10 +28,16 @@ const source: player.Source = {
   },
 }
 
+/** Shows the real servers. It always connects anew, because the token may have changed. */
 export function openCluster(): void {
-  if (openedStream !== null) return
-  player.pause()
-  player.setSource(source)
+  source.leave()
+  batch(() => {
+    player.pause()
+    player.setSource(source)
+    player.clear()
+    refusal.value = null
+    isConnected.value = true
+  })
   openedStream = fetchLimitedToken().then(openStream)
 }
 
@@ -41,6 +47,7 @@ function openStream(token: string): EventSource {
   // Reports are recorded in batches, because a new page receives minutes of history at once.
   let waiting: Report[] = []
   const record = (): void => {
+    if (stream.readyState === EventSource.CLOSED) return
     const all = waiting
     waiting = []
     const moments = all.map((report) => reports.add(report)).filter((one) => one !== null)
@@ -95,7 +102,8 @@ async function act(text: string, onRejected?: () => void): Promise<void> {
     if (!response.ok) onRejected?.()
     refusal.value = response.ok ? null : await response.text()
   } catch {
-    isConnected.value = false
+    onRejected?.()
+    refusal.value = 'The servers did not answer the last request. It may have taken effect.'
   }
 }
 
