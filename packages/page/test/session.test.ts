@@ -1,5 +1,6 @@
 /** A session repeats a run exactly, and takes actions at any time. */
 import { expect, test } from 'vitest'
+import { branchOff } from '../src/engine/branch.ts'
 import type { Moment } from '../src/engine/recording.ts'
 import { type Action, ClusterRun, type Plan } from '../src/engine/session.ts'
 
@@ -93,4 +94,51 @@ test('messages that are lost on a cut link end there', () => {
       return endedAt !== null || session.last.inFlight.includes(id)
     }),
   ).toBe(true)
+})
+
+test('an action replaces the later actions, also those that have not been played yet', () => {
+  const later = [300, 400].map((time) => ({ time, text: 'cut 1↔2' }))
+  const action = { time: 200, text: 'crash 3' }
+  const exactlyThere = play(later, 190)
+  for (const session of [play(later), exactlyThere]) {
+    const time = session === exactlyThere ? session.last.time : action.time
+    const { run } = branchOff(session, { ...action, time })
+    expect(run.plan.actions).toEqual([{ ...action, time }])
+    expect(run.last.time).toBeCloseTo(time, 2)
+  }
+})
+
+test('an action replaces one of the same time that is not shown yet', () => {
+  const session = play([{ time: 0, text: 'crash 1' }])
+  const { run } = branchOff(session, { time: 0, text: 'crash 2' })
+  expect(run.plan.actions).toEqual([{ time: 0, text: 'crash 2' }])
+})
+
+test('an action does not move the timers, unless it is from a link in the first format', () => {
+  const firstCampaign = (actions: Action[]): number =>
+    play(actions).moments.find(({ servers }) => servers.some((one) => one.currentTerm > 0))?.time ??
+    0
+  const action = { time: 20, text: 'heal' }
+  expect(firstCampaign([action])).toBeCloseTo(firstCampaign([]), 2)
+  expect(firstCampaign([{ ...action, repeatsPause: true }])).toBeCloseTo(firstCampaign([]) - 20, 2)
+})
+
+test('an action after the last event of `run` happens at its own time', () => {
+  const script = 'servers 1 2 3\nrun 100ms; timeout 1'
+  const session = new ClusterRun({ ...plan, script, actions: [{ time: 40, text: 'crash 2' }] })
+  session.advance()
+  expect(session.last).toMatchObject({ time: 40, what: expect.stringContaining('s2 stops') })
+})
+
+test('a disk that the script has paused works again after an action', () => {
+  const script = 'servers 1 2 3\ndisk all holds; timeout 1; disk all saves'
+  const session = new ClusterRun({ ...plan, script, actions: [{ time: 17, text: 'heal' }] })
+  session.runTo(100)
+  expect(leaderOf(session.last)).toBe('1')
+})
+
+test('a server with an empty log loses its vote with its disk', () => {
+  const actions = ['timeout 1', 'crash 1', 'wipe 1'].map((text, i) => ({ time: 5 * i, text }))
+  const votes = [5, 10].map((until) => play(actions, until).last.servers[0]?.votedFor)
+  expect(votes).toEqual(['1', null])
 })

@@ -56,6 +56,8 @@ export class AlpoSubject implements Subject {
 
   startDiskDelays(): void {}
 
+  resumePausedDisks(): void {}
+
   endDiskDelays(): void {}
 }
 

@@ -4,7 +4,7 @@
  * messages of each protocol have its name in their ids: see recording.ts.
  */
 import { Guarantees } from './guarantees.ts'
-import { RecordedRun } from './recorded-run.ts'
+import { type NextEvent, RecordedRun } from './recorded-run.ts'
 import type { Breach, Flight, Moment, News, Protocol, ServerView } from './recording.ts'
 import { type Action, ClusterRun, commandPauseMs, type Plan } from './session.ts'
 import { news } from './story.ts'
@@ -29,7 +29,7 @@ export class ComparedRun extends RecordedRun {
   #earliestTime = 0
   #lastChapter = ''
   /** Checks ALPO, which keeps running after a violation. Each broken guarantee is reported once. */
-  readonly #guarantees = new Guarantees(false)
+  readonly #guarantees = new Guarantees()
   readonly #brokenGuarantees = new Set<string>()
 
   constructor(plan: Plan) {
@@ -60,6 +60,7 @@ export class ComparedRun extends RecordedRun {
   }
 
   interrupt(action: Action): void {
+    this.scriptEnd ??= this.last.time
     for (const side of this.#sides) {
       side.session.interrupt(action)
       this.#record(side)
@@ -78,7 +79,7 @@ export class ComparedRun extends RecordedRun {
   }
 
   /** Returns the next event of the current script line, from either cluster. */
-  #nextEvent(): { readonly side: Side; readonly time: number } | null {
+  #nextEvent(): (NextEvent & { readonly side: Side }) | null {
     const events = this.#sides.flatMap((side) => {
       const event = side.session.peek()
       return event === null ? [] : [{ ...event, side }]
@@ -91,7 +92,7 @@ export class ComparedRun extends RecordedRun {
     if (line === Number.POSITIVE_INFINITY) this.scriptEnd ??= this.last.time
     const [first] = events
       .filter((event) => event.line === line)
-      .map(({ side, time }) => ({ side, time: Math.max(time, this.#earliestTime) }))
+      .map((event) => ({ ...event, time: Math.max(event.time, this.#earliestTime) }))
       .sort((one, other) => one.time - other.time)
     return first ?? null
   }
@@ -112,6 +113,7 @@ export class ComparedRun extends RecordedRun {
       what: `${isAlpo ? 'ALPO' : 'Raft'}: ${what}`,
       arrived: arrived === null ? null : combinedFlightId(arrived, side),
       news: [...own, ...(isAlpo ? this.#checkGuarantees(session, before, state.servers) : [])],
+      chapter: this.chapterAfter(own),
       breach,
     })
   }
@@ -156,7 +158,7 @@ export class ComparedRun extends RecordedRun {
 
 const noWinnerBreach: Breach = {
   guarantee: 'Progress',
-  text: 'No server can win an election any more.',
+  text: 'None of the running servers can win an election.',
   servers: [],
   index: null,
 }

@@ -6,6 +6,7 @@
 import {
   type Breach,
   type EntryView,
+  isMajority,
   type Moment,
   nameOf,
   namesOf,
@@ -17,18 +18,18 @@ const splitVotesMax = 8
 
 type Servers = Moment['servers']
 
+interface Commit {
+  readonly entry: EntryView
+  /** The server that committed the entry, and its term at that time. */
+  readonly by: string
+  readonly inTerm: number
+}
+
 export class Guarantees {
   /** The leader of each term. */
   readonly #leaders = new Map<number, string>()
-  /** The first committed entry at each index, and the server that committed it. */
-  readonly #committed = new Map<number, { readonly entry: EntryView; readonly by: string }>()
-  #lastTermWithLeader = 0
-  readonly #expectsProgress: boolean
-
-  /** `expectsProgress`: the run has no faults that keep a majority from electing a leader. */
-  constructor(expectsProgress: boolean) {
-    this.#expectsProgress = expectsProgress
-  }
+  /** The first committed entry at each index. */
+  readonly #committed = new Map<number, Commit>()
 
   /** Returns the first guarantee that does not hold any more, or null. */
   check(before: Servers, after: Servers): Breach | null {
@@ -41,7 +42,7 @@ export class Guarantees {
         this.#checkApplied(old, server)
       if (breach !== null) return breach
     }
-    return this.#checkProgress(after)
+    return null
   }
 
   #checkLeader(old: ServerView | undefined, server: ServerView): Breach | null {
@@ -49,13 +50,14 @@ export class Guarantees {
     if (role !== 'leader') return null
     const other = this.#leaders.get(term)
     if (other !== undefined && other !== id) {
-      const text = `${nameOf(other)} and ${nameOf(id)} both lead term ${term}.`
+      const text = `${nameOf(other)} and ${nameOf(id)} have both won term ${term}.`
       return { guarantee: 'Election Safety', text, servers: [other, id], index: null }
     }
     if (old?.role === 'leader' && old.currentTerm === term) return checkAppendOnly(old, server)
     this.#leaders.set(term, id)
-    this.#lastTermWithLeader = Math.max(this.#lastTermWithLeader, term)
-    for (const [index, { entry, by }] of this.#committed) {
+    for (const [index, { entry, by, inTerm }] of this.#committed) {
+      // Late votes can elect the leader of an earlier term, which need not have the entry.
+      if (term < inTerm) continue
       if (index <= server.baseIndex || isSameEntry(entryAt(server, index), entry)) continue
       const text =
         `${nameOf(id)} leads term ${term}, but lacks entry ${index} of term ${entry.term}, ` +
@@ -67,13 +69,13 @@ export class Guarantees {
 
   /** Checks State Machine Safety for a server's newly applied entries, and records them. */
   #checkApplied(old: ServerView | undefined, server: ServerView): Breach | null {
-    const { id, lastApplied, baseIndex } = server
+    const { id, lastApplied, baseIndex, currentTerm } = server
     const from = old === undefined ? 0 : Math.min(old.lastApplied, lastApplied)
     for (let index = Math.max(from, baseIndex) + 1; index <= lastApplied; index++) {
       const entry = entryAt(server, index)
       const known = this.#committed.get(index)
       if (entry === undefined) continue
-      if (known === undefined) this.#committed.set(index, { entry, by: id })
+      if (known === undefined) this.#committed.set(index, { entry, by: id, inTerm: currentTerm })
       else if (!isSameEntry(entry, known.entry)) {
         const text = `${namesOf([known.by, id])} have applied different entries at index ${index}.`
         return { guarantee: 'State Machine Safety', text, servers: [known.by, id], index }
@@ -81,16 +83,30 @@ export class Guarantees {
     }
     return null
   }
+}
 
-  /** Reports endless split votes, which random election timeouts should prevent. */
-  #checkProgress(after: Servers): Breach | null {
-    const term = Math.max(...after.map((server) => server.currentTerm))
-    if (!this.#expectsProgress || term - this.#lastTermWithLeader < splitVotesMax) return null
-    const candidates = after.filter(({ role }) => role === 'candidate').map(({ id }) => id)
+/** Detects endless split votes, which random election timeouts should prevent. */
+export class SplitVotes {
+  /** The latest terms in a row in which all running servers were candidates. */
+  #terms: number[] = []
+
+  /** `isDisturbed`: the user or the network interferes, which can also prevent a winner. */
+  check(servers: Servers, isDisturbed: boolean): Breach | null {
+    const running = servers.filter(({ status }) => status === 'running')
+    if (isDisturbed || !isMajority(running.length, servers.length)) {
+      this.#terms = []
+      return null
+    }
+    const term = running[0]?.currentTerm ?? 0
+    const isSplit = running.every((one) => one.role === 'candidate' && one.currentTerm === term)
+    if (!isSplit || this.#terms.at(-1) === term) return null
+    this.#terms = this.#terms.at(-1) === term - 1 ? [...this.#terms, term] : [term]
+    if (this.#terms.length < splitVotesMax) return null
+    const ids = running.map(({ id }) => id)
     const text =
       `${splitVotesMax} elections in a row had no winner. ` +
-      `${namesOf(candidates)} always stand at the same time, and each votes for itself.`
-    return { guarantee: 'Progress', text, servers: candidates, index: null }
+      `${namesOf(ids)} stood in all of them, and each voted for itself.`
+    return { guarantee: 'Progress', text, servers: ids, index: null }
   }
 }
 

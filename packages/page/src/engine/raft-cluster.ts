@@ -69,6 +69,12 @@ export class RaftSubject implements Subject {
     }
   }
 
+  resumePausedDisks(): void {
+    for (const id of this.cluster.ids) {
+      if (this.cluster.server(id).disk.mode === 'holds') this.#delayedDiskIds.add(id)
+    }
+  }
+
   endDiskDelays(): void {
     for (const id of this.#delayedDiskIds) this.cluster.setDisk(id, 'saves')
     this.#delayedDiskIds.clear()
@@ -166,12 +172,12 @@ class ServerViewCache {
 
   /** Describes a stopped server from the contents of its disk. */
   #stoppedView(): ServerView {
-    if (this.#view?.status === 'stopped') {
-      const isWiped = this.#view.log.length > 0 && this.#server.durable().entries.length === 0
-      if (!isWiped) return this.#view
-    }
+    const disk = this.#server.durable()
+    // The disk of a stopped server changes only when it is wiped, which resets its term.
+    const known = this.#view
+    if (known?.status === 'stopped' && known.currentTerm === disk.currentTerm) return known
     this.#logVersion = null
-    return stoppedView(this.#server.id, this.#server.durable())
+    return stoppedView(this.#server.id, disk)
   }
 }
 

@@ -1,9 +1,15 @@
 /** A run that is recorded event by event: that of one cluster, or of two side by side. */
-import type { Flight, Moment } from './recording.ts'
+import { chapterOf, type Flight, type Moment, type News } from './recording.ts'
 import type { Action, Plan } from './session.ts'
 
 /** A recording ends after this number of events, to bound its memory. */
 export const momentsMax = 50_000
+
+export interface NextEvent {
+  readonly time: number
+  /** A comment from the script, shown as a chapter heading before this event; null if none. */
+  readonly chapter: string | null
+}
 
 export abstract class RecordedRun {
   abstract plan: Plan
@@ -28,9 +34,13 @@ export abstract class RecordedRun {
     return this.last.breach !== null || this.moments.length >= momentsMax
   }
 
-  /** Adds a user's action to the plan, and runs up to it. It must not precede the last event. */
+  /**
+   * Runs up to a user's action, which must not precede the last event. In the plan, it replaces the
+   * actions that have not happened yet.
+   */
   act(action: Action): void {
-    this.plan = { ...this.plan, actions: [...this.plan.actions, action] }
+    const done = this.plan.actions.slice(0, this.#actionsDone)
+    this.plan = { ...this.plan, actions: [...done, action] }
     this.runWhile(() => this.#actionsDone < this.plan.actions.length)
   }
 
@@ -43,12 +53,28 @@ export abstract class RecordedRun {
     while (condition()) if (!this.advance()) return
   }
 
+  /** Returns the chapter of the next moment, which has these sentences. */
+  protected chapterAfter([first]: readonly News[]): string | undefined {
+    if (this.scriptEnd !== null) return undefined
+    return first?.weight === 'chapter' ? first.text : this.moments.at(-1)?.chapter
+  }
+
   /** Carries out the user's next action if it comes before the event. Returns whether it did. */
-  protected runActionDueBefore(event: { readonly time: number } | null): boolean {
+  protected runActionDueBefore(event: NextEvent | null): boolean {
     const action = this.plan.actions[this.#actionsDone]
     if (action === undefined || (event !== null && event.time <= action.time)) return false
     this.#actionsDone += 1
+    if (this.scriptEnd === null) this.#removeUnfinishedChapter(event)
     this.interrupt(action)
     return true
+  }
+
+  /** Removes the heading of a chapter that an action cuts short: it describes cancelled events. */
+  #removeUnfinishedChapter(next: NextEvent | null): void {
+    const at = this.moments.findLastIndex((moment) => chapterOf(moment) !== null)
+    const moment = this.moments[at]
+    if (moment === undefined) return
+    const isFinished = next?.chapter != null && next.chapter !== chapterOf(moment)
+    if (!isFinished) this.moments[at] = { ...moment, news: moment.news.slice(1) }
   }
 }

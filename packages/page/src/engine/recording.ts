@@ -19,6 +19,8 @@ export interface Moment {
   readonly cut: readonly string[]
   /** The sentences that this event adds to the story. */
   readonly news: readonly News[]
+  /** The heading of the script's chapter that this event belongs to; absent outside a script. */
+  readonly chapter?: string | undefined
   /** The guarantee that this event broke, which ends the run; null if there is none. */
   readonly breach: Breach | null
 }
@@ -116,6 +118,16 @@ export interface Breach {
   readonly text: string
   readonly servers: readonly string[]
   readonly index: number | null
+}
+
+/** The heading of the chapter that begins with this moment; null if none begins. */
+export function chapterOf({ news: [first] }: Moment): string | null {
+  return first?.weight === 'chapter' ? first.text : null
+}
+
+/** Whether a server runs and believes that it leads. */
+export function isLeading({ role, status }: ServerView): boolean {
+  return role === 'leader' && status === 'running'
 }
 
 /*

@@ -18,10 +18,18 @@ import {
 } from '@kontiki/testing/internal/sim/portable'
 import { Random } from 'kontiki/internal/base/random.js'
 import { AlpoSubject } from './alpo-cluster.ts'
-import { Guarantees } from './guarantees.ts'
+import { Guarantees, SplitVotes } from './guarantees.ts'
 import { RaftSubject } from './raft-cluster.ts'
-import { RecordedRun } from './recorded-run.ts'
-import { type Breach, type Flight, type News, nameOf, type Protocol } from './recording.ts'
+import { type NextEvent, RecordedRun } from './recorded-run.ts'
+import {
+  type Breach,
+  type Flight,
+  isLeading,
+  type News,
+  nameOf,
+  type Protocol,
+  type ServerView,
+} from './recording.ts'
 import { type Cause, describeEvent, news, type StoryMessage } from './story.ts'
 import type { Subject } from './subject.ts'
 
@@ -33,23 +41,27 @@ export interface Plan {
   readonly mistake: string | null
   /** What the user did, in order. */
   readonly actions: readonly Action[]
+  /** Whether the script continues after its last line until a server leads. */
+  readonly awaitsLeader?: boolean
 }
 
 /** A user's action: scenario commands, such as `crash 1`, and the time at which they run. */
 export interface Action {
   readonly time: number
   readonly text: string
+  /**
+   * Marks an action from a link in the first format: see ui/lesson/address.ts. Before such an
+   * action, the time since the last event passes twice on the servers' clocks.
+   */
+  readonly repeatsPause?: boolean
 }
 
 /** An event that happens next, unless the user acts before it. */
-interface PlannedEvent {
-  readonly time: number
+interface PlannedEvent extends NextEvent {
   /** The script line that the event belongs to; Infinity once the script has ended. */
   readonly line: number
   readonly what: string
   readonly cause: Cause
-  /** A comment from the script, shown as a chapter heading before this event; null if none. */
-  readonly chapter: string | null
   readonly run: () => void
 }
 
@@ -65,6 +77,9 @@ const [diskMinMs, diskMaxMs] = [1, 3]
 /** The time between two commands of a script. There is no such pause after a `run` command. */
 export const commandPauseMs = 8
 
+/** How long a script waits for a leader after its last line. */
+const leaderWaitMaxMs = 3000
+
 /** A message in flight. */
 type SentMessage = Datagram<RoutedMessage>
 
@@ -78,6 +93,8 @@ export class ClusterRun extends RecordedRun {
   readonly #cluster: Subject['cluster']
   /** The checker of Figure 3.2; null for ALPO, whose run continues after a violation. */
   readonly #guarantees: Guarantees | null
+  /** Set only with a deliberate bug: with the right rules, split votes show the chosen timeouts. */
+  readonly #splitVotes: SplitVotes | null
   readonly #random: Random
   #now = 0
   /** Whether clocks and messages advance on their own, instead of under the script's control. */
@@ -108,7 +125,8 @@ export class ClusterRun extends RecordedRun {
     this.#cluster.transcript.isBrief = true
     for (const command of script.openingCommands) if (!isSetup(command)) this.#cluster.act(command)
     this.#random = new Random(`${plan.seed}/page`)
-    this.#guarantees = protocol === 'raft' ? new Guarantees(plan.mistake !== null) : null
+    this.#guarantees = protocol === 'raft' ? new Guarantees() : null
+    this.#splitVotes = plan.mistake === null ? null : new SplitVotes()
     this.#events = this.#playScript(script.parts)
     this.#record(0, 'The run begins', [], () => [])
   }
@@ -119,7 +137,7 @@ export class ClusterRun extends RecordedRun {
   }
 
   /** The next event, unless the user acts before it; null if there is none. */
-  peek(): Pick<PlannedEvent, 'time' | 'line'> | null {
+  peek(): Pick<PlannedEvent, 'time' | 'line' | 'chapter'> | null {
     if (this.isOver) return null
     selectMistake(this.plan.mistake)
     this.#nextEvent ??= this.#events.next().value ?? null
@@ -148,13 +166,12 @@ export class ClusterRun extends RecordedRun {
     return changed
   }
 
-  interrupt({ time, text }: Action): void {
+  interrupt({ time, text, repeatsPause = false }: Action): void {
     const { ids } = this.#cluster
     const at = this.#afterLastEvent(time)
-    if (this.#isFreeRunning) this.#advanceClocks(at)
-    this.#startFreeRun()
+    if (this.#isFreeRunning && repeatsPause) this.#advanceClocks(at)
     // A user's action ends the script, and discards the script's next event.
-    this.scriptEnd ??= this.#now
+    this.#endScript()
     this.#nextEvent = null
     this.#events = this.#unscriptedEvents()
     const commands = parseAction(text, ids)
@@ -163,7 +180,7 @@ export class ClusterRun extends RecordedRun {
       .filter(isAction)
     this.#record(at, commands.length === 0 ? 'no change' : text, [], () => {
       for (const command of commands) this.#runCommand(command)
-      return [{ kind: 'commands', commands }]
+      return [{ kind: 'commands', commands, isByUser: true }]
     })
   }
 
@@ -173,18 +190,36 @@ export class ClusterRun extends RecordedRun {
   }
 
   *#playScript(parts: readonly ScriptStep[]): Generator<PlannedEvent, void> {
+    let comment: string | null = null
     for (const { commands, chapter, startsParagraph, line } of parts) {
       // Reset the message counts, because expectations count only within their paragraph.
       if (startsParagraph) this.#cluster.network.countAnew()
-      let comment = chapter
+      // A heading waits for the next event of its paragraph, since an expectation has none.
+      comment = chapter ?? (startsParagraph ? null : comment)
       for (const event of this.#playStep(commands)) {
         yield { ...event, chapter: comment, line }
         comment = null
       }
     }
-    this.scriptEnd = this.#now
-    this.#startFreeRun()
+    if (this.plan.awaitsLeader === true) yield* this.#runUntilLeader()
+    this.#endScript()
     yield* this.#unscriptedEvents()
+  }
+
+  #endScript(): void {
+    this.scriptEnd ??= this.#now
+    this.#startFreeRun()
+    this.#subject.resumePausedDisks()
+  }
+
+  *#runUntilLeader(): Generator<PlannedEvent, void> {
+    const end = this.#now + leaderWaitMaxMs
+    this.#startFreeRun()
+    while (this.#now < end && !this.last.servers.some(isLeading)) {
+      const event = this.#earliestEvent()
+      if (event === null) return
+      yield event
+    }
   }
 
   *#playStep(commands: readonly ActionCommand[]): Generator<PlannedEvent, void> {
@@ -241,11 +276,14 @@ export class ClusterRun extends RecordedRun {
       if (event.time > end) break
       yield event
     }
-    this.#advanceClocks(roundToMicroseconds(end))
-    this.#now = roundToMicroseconds(end)
-    this.#nextPauseMs = 0
-    this.#isFreeRunning = false
-    this.#subject.endDiskDelays()
+    // The end is an event, so that the user can still act in the time before it.
+    const stop = (): void => {
+      this.#nextPauseMs = 0
+      this.#isFreeRunning = false
+      this.#subject.endDiskDelays()
+    }
+    const cause = { kind: 'commands', commands: [] } as const
+    yield this.#unscriptedEvent(this.#afterLastEvent(end), 'Time has passed', cause, stop)
   }
 
   /** Checks an expectation of the script. A failure is recorded, and does not end the run. */
@@ -374,10 +412,12 @@ export class ClusterRun extends RecordedRun {
     const before = this.moments.at(-1)?.servers ?? []
     let breach: Breach | null = null
     let causes: readonly Cause[] = []
+    let summary = what
     try {
       causes = run()
     } catch (error) {
       breach = breachOf(error)
+      if (breach === null) summary = `Not possible now: ${what}`
     }
     const arrived = this.#deliveredFlightId(causes)
     const sent = this.#trackFlights()
@@ -388,16 +428,32 @@ export class ClusterRun extends RecordedRun {
     this.moments.push({
       time,
       // For a command, show the story's sentence, which is clearer than the command's name.
-      what: causes[0]?.kind === 'commands' ? (news[0]?.text ?? what) : what,
+      what: causes[0]?.kind === 'commands' ? (news[0]?.text ?? summary) : summary,
       servers,
       arrived,
       inFlight: this.#cluster.network.datagrams.map((one) => this.#flightIds.get(one) as number),
       cut: this.#cutLinks,
       news: [...chapter, ...news],
-      breach: breach ?? this.#guarantees?.check(before, servers) ?? null,
+      chapter: this.chapterAfter(chapter),
+      breach: breach ?? this.#checkGuarantees(before, servers, causes),
     })
     if (this.#isFreeRunning) this.#cluster.network.countAnew()
     this.#cluster.transcript.take()
+  }
+
+  #checkGuarantees(
+    before: readonly ServerView[],
+    after: readonly ServerView[],
+    [cause]: readonly Cause[],
+  ): Breach | null {
+    const breach = this.#guarantees?.check(before, after) ?? null
+    if (breach !== null || this.#splitVotes === null) return breach
+    const { network } = this.#cluster
+    const isDisturbed =
+      cause?.kind === 'commands' ||
+      this.#cutLinks.length > 0 ||
+      network.datagrams.some((one) => network.isHeld(one))
+    return this.#splitVotes.check(after, isDisturbed)
   }
 
   /** The id of the message that caused an event. Called before {@link #trackFlights} forgets it. */
@@ -482,7 +538,7 @@ function selectMistake(name: string | null): void {
 function breachOf(error: unknown): Breach | null {
   if (error instanceof Error && 'code' in error && error.code === 'IMPOSSIBLE') return null
   const text = error instanceof Error ? error.message : String(error)
-  return { guarantee: 'The run ends here', text, servers: [], index: null }
+  return { guarantee: 'An assertion of the code', text, servers: [], index: null }
 }
 
 /** The commands of one step of a script, and the comment above them. */

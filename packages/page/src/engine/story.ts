@@ -7,13 +7,18 @@ import type { ActionCommand } from '@kontiki/testing/internal/sim/portable'
 
 import { counted } from 'kontiki/internal/base/counted.js'
 import type { Message } from 'kontiki/internal/raft'
-import { isMajority, type News, nameOf, namesOf, type ServerView } from './recording.ts'
+import { isLeading, isMajority, type News, nameOf, namesOf, type ServerView } from './recording.ts'
 
-/** The event: a message that arrived, a timer or a disk of one server, or commands of the user. */
+/** The event: a message that arrived, a timer or a disk of one server, or commands. */
 export type Cause =
   | { readonly kind: 'message'; readonly message: StoryMessage }
   | { readonly kind: 'timer' | 'disk'; readonly id: string }
-  | { readonly kind: 'commands'; readonly commands: readonly ActionCommand[] }
+  | {
+      readonly kind: 'commands'
+      readonly commands: readonly ActionCommand[]
+      /** True if the commands are the user's, and not the script's. */
+      readonly isByUser?: boolean
+    }
 
 type Fields<
   Kind extends Message['kind'],
@@ -63,7 +68,10 @@ export function describeEvent(change: StoryEvent): News[] {
     // Skip crashes and restarts: their own sentences describe the server's changes.
     if (old.status === 'stopped' || server.status === 'stopped') continue
     sentences.push(...describeRoleChange(old, server, change), ...describeVote(old, server, change))
-    sentences.push(...describeLogChange(old, server), ...describeCommit(old, server, change))
+    sentences.push(
+      ...describeLogChange(old, server, change),
+      ...describeCommit(old, server, change),
+    )
   }
   sentences.push(...describeRefusals(change))
   return sentences
@@ -93,6 +101,10 @@ function describeCampaign(
     const text = `${from} hands over to ${name}, which starts an election in term ${currentTerm}.`
     return news(text, { ...details, rule: 'transfer' })
   }
+  if (cause.kind === 'commands' && cause.isByUser === true) {
+    const text = `${name} times out early, on request, and is a candidate in term ${currentTerm}.`
+    return news(text, { ...details, rule: 'campaign' })
+  }
   if (old.role === 'candidate') {
     const text =
       `${name} has not won term ${old.currentTerm} in time. ` +
@@ -113,11 +125,12 @@ function describeWin(old: ServerView, server: ServerView, { cause, after }: Stor
   const voters = [...new Set([...old.votes, ...last])].sort()
   const name = nameOf(id)
   const votes = `${voters.length} of ${after.length} votes`
+  const others = isMajority(voters.length, after.length)
+    ? `and any other majority of term ${currentTerm} would need one of these votes again`
+    : 'which is not more than half of the servers'
   return news(`${name} has ${votes} and becomes leader of term ${currentTerm}.`, {
     rule: 'leader',
-    why:
-      `${namesOf(voters)} voted for it, and any other majority of term ${currentTerm} would ` +
-      'need one of these votes again.',
+    why: `${namesOf(voters)} voted for it, ${others}.`,
     servers: voters,
     index: server.baseIndex + server.log.length,
     weight: 'headline',
@@ -134,18 +147,26 @@ function describeStepDown(old: ServerView, server: ServerView, { cause }: StoryE
   const name = nameOf(id)
   const details: NewsDetails = { servers: [id], term: currentTerm }
   const isNewTerm = currentTerm > old.currentTerm
+  if (old.status === 'paused' && !isNewTerm) {
+    const text = `${name} is a follower after its pause.`
+    return news(text, { ...details, weight: old.role === 'leader' ? 'headline' : 'normal' })
+  }
   if (old.role !== 'leader') {
-    const winner = leaderId === null ? null : nameOf(leaderId)
-    if (winner === null || isNewTerm) {
+    if (isNewTerm) {
       const text = `${name} learns of term ${currentTerm} and gives up its election.`
       return news(text, { ...details, rule: 'terms' })
     }
-    const text = `${name} gives up its election: ${winner} leads term ${currentTerm}.`
+    if (leaderId === null) return news(`${name} gives up its election.`, details)
+    const text = `${name} gives up its election: ${nameOf(leaderId)} leads term ${currentTerm}.`
     return news(text, { ...details, rule: 'follow' })
   }
   if (isNewTerm) {
     const text = `${name} learns of term ${currentTerm}. It no longer leads.`
     return news(text, { ...details, rule: 'terms', weight: 'headline' })
+  }
+  // A leader also steps down when the commit of a configuration removes it.
+  if (server.commitIndex > old.commitIndex) {
+    return news(`${name} stops leading.`, { ...details, weight: 'headline' })
   }
   const text = `${name} has reached no majority for an election timeout. It stops leading.`
   return news(text, { ...details, rule: 'quorum', weight: 'headline' })
@@ -158,12 +179,14 @@ function describeVote(old: ServerView, server: ServerView, { cause }: StoryEvent
   if (cause.message.kind !== 'requestVoteRequest') return []
   const { lastLogIndex, lastLogTerm } = cause.message
   const [name, candidate] = [nameOf(id), nameOf(votedFor)]
+  const earlier = old.currentTerm === currentTerm ? old.votedFor : null
+  const past = earlier === null ? 'remembered no earlier vote' : `had voted for ${nameOf(earlier)}`
   return [
     news(`${name} votes for ${candidate} in term ${currentTerm}.`, {
       pluralText: `vote for ${candidate} in term ${currentTerm}.`,
       rule: 'vote',
       why:
-        `${name} had not voted for another candidate in term ${currentTerm}. Its own log ` +
+        `${name} ${past} in term ${currentTerm}. Its own log ` +
         `${logEndText(...lastIndexAndTerm(server))}, ` +
         `that of ${candidate} ${logEndText(lastLogIndex, lastLogTerm)}.`,
       servers: [id],
@@ -182,27 +205,7 @@ function describeRefusals({ cause, sent, after }: StoryEvent): News[] {
   const [name, sender] = [nameOf(server.id), nameOf(message.from)]
   const details: NewsDetails = { servers: [server.id, message.from], term: server.currentTerm }
   if (answer.kind === 'requestVoteResponse' && !answer.voteGranted) {
-    if (message.kind !== 'requestVoteRequest') return []
-    const { term, lastLogIndex, lastLogTerm } = message
-    const [lastIndex, lastTerm] = lastIndexAndTerm(server)
-    const isOld = lastLogTerm < lastTerm || (lastLogTerm === lastTerm && lastLogIndex < lastIndex)
-    const isFree = server.votedFor === null || server.votedFor === message.from
-    const rule = term < server.currentTerm ? 'terms' : isOld || isFree ? 'restriction' : 'vote'
-    const [its, their] = {
-      terms: [`it is in term ${server.currentTerm} already`, 'they are in a later term'],
-      restriction: [
-        `its own log ${logEndText(lastIndex, lastTerm)}, that of ${sender} ` +
-          `${logEndText(lastLogIndex, lastLogTerm)}`,
-        'their own logs are newer',
-      ],
-      vote: [
-        `it has voted for ${nameOf(server.votedFor ?? '')} in term ${server.currentTerm}`,
-        `they have voted for others in term ${server.currentTerm}`,
-      ],
-    }[rule]
-    const pluralText = `refuse ${sender} their votes: ${their}.`
-    const refusal = { ...details, servers: [server.id], rule, pluralText }
-    return [news(`${name} refuses ${sender} its vote: ${its}.`, refusal)]
+    return message.kind === 'requestVoteRequest' ? [describeRefusedVote(server, message)] : []
   }
   if (answer.kind !== 'appendEntriesResponse' || answer.success) return []
   if (message.kind !== 'appendEntriesRequest') return []
@@ -211,13 +214,50 @@ function describeRefusals({ cause, sent, after }: StoryEvent): News[] {
     return [news(text, { ...details, rule: 'terms' })]
   }
   const { prevLogIndex, prevLogTerm } = message
+  if (termAt(server, prevLogIndex) === prevLogTerm) {
+    return [news(`${name} rejects the entries of ${sender}.`, details)]
+  }
   const entry = `entry ${prevLogIndex} of term ${prevLogTerm}`
   const text = `${name} has no ${entry}, so it takes nothing yet.`
   const why = `${sender} goes back in its log until both agree, and sends everything from there.`
   return [news(text, { ...details, rule: 'consistency', why, index: prevLogIndex })]
 }
 
-function describeLogChange(old: ServerView, server: ServerView): News[] {
+type VoteRequest = Extract<StoryMessage, { kind: 'requestVoteRequest' }>
+
+/** Returns the sentence for a refused vote, with the first reason that the server's state shows. */
+function describeRefusedVote(server: ServerView, request: VoteRequest): News {
+  const { id, currentTerm, votedFor } = server
+  const { from, term, lastLogIndex, lastLogTerm } = request
+  const [name, sender] = [nameOf(id), nameOf(from)]
+  const details: NewsDetails = { servers: [id], term: currentTerm }
+  const because = (rule: string, its: string, their: string): News => {
+    const pluralText = `refuse ${sender} their votes: ${their}.`
+    return news(`${name} refuses ${sender} its vote: ${its}.`, { ...details, rule, pluralText })
+  }
+  if (term < currentTerm) {
+    return because('terms', `it is in term ${currentTerm} already`, 'they are in a later term')
+  }
+  if (term === currentTerm && votedFor !== null && votedFor !== from) {
+    const its = `it has voted for ${nameOf(votedFor)} in term ${term}`
+    return because('vote', its, `they have voted for others in term ${term}`)
+  }
+  const [lastIndex, lastTerm] = lastIndexAndTerm(server)
+  if (lastTerm <= lastLogTerm && lastIndex <= lastLogIndex) {
+    return news(`${name} refuses ${sender} its vote.`, details)
+  }
+  const its =
+    `its own log ${logEndText(lastIndex, lastTerm)}, ` +
+    `that of ${sender} ${logEndText(lastLogIndex, lastLogTerm)}`
+  const their = lastTerm > lastLogTerm ? 'end with a later term' : 'are longer'
+  return because('restriction', its, `their own logs ${their}`)
+}
+
+function describeLogChange(
+  old: ServerView,
+  server: ServerView,
+  { cause, after }: StoryEvent,
+): News[] {
   if (old.log === server.log) return []
   const name = nameOf(server.id)
   const details: NewsDetails = { servers: [server.id], term: server.currentTerm }
@@ -229,7 +269,10 @@ function describeLogChange(old: ServerView, server: ServerView): News[] {
     const to = removed === 2 ? 'and' : 'to'
     const all = `entries ${kept + 1} ${to} ${kept + removed}`
     const what = removed === 1 ? `entry ${kept + 1}` : all
-    const text = `${name} deletes ${what}: the leader has others there.`
+    const sender = after.find(({ id }) => cause.kind === 'message' && id === cause.message.from)
+    const isNeedless = sender !== undefined && termAt(sender, kept + 1) === termAt(old, kept + 1)
+    const reason = isNeedless ? ', although there is no conflict' : ': the leader has others there'
+    const text = `${name} deletes ${what}${reason}.`
     sentences.push(
       news(text, { ...details, rule: 'conflict', index: kept + 1, weight: 'headline' }),
     )
@@ -248,10 +291,13 @@ function describeLogChange(old: ServerView, server: ServerView): News[] {
 function lastCommonIndex(old: ServerView, server: ServerView): number {
   const from = Math.max(old.baseIndex, server.baseIndex)
   for (let index = from + 1; ; index++) {
-    const a = old.log[index - 1 - old.baseIndex]
-    const b = server.log[index - 1 - server.baseIndex]
-    if (a === undefined || b === undefined || a.term !== b.term) return index - 1
+    const term = termAt(old, index)
+    if (term === undefined || term !== termAt(server, index)) return index - 1
   }
+}
+
+function termAt({ log, baseIndex }: ServerView, index: number): number | undefined {
+  return log[index - 1 - baseIndex]?.term
 }
 
 function describeCommit(old: ServerView, server: ServerView, { after }: StoryEvent): News[] {
@@ -271,9 +317,9 @@ function describeCommit(old: ServerView, server: ServerView, { after }: StoryEve
   const total = after.length
   const earlier = log.find(({ index, term }) => index > old.commitIndex && term < currentTerm)
   const isOwn = entry?.term === currentTerm
-  const only = isMajority(holders.length, total) ? '' : ' only'
+  const only = isMajority(holders.length, total) ? '' : 'Only '
   const why =
-    `${namesOf(holders.sort())} have it on disk${only}. ` +
+    `${only}${namesOf(holders.sort())} reported it as stored. ` +
     (isOwn ? `The entry is of ${name}'s own term. ` : `But the entry is of an earlier term! `) +
     (earlier === undefined || !isOwn || earlier.index >= commitIndex
       ? ''
@@ -327,7 +373,9 @@ function describeProposal({ id, commands }: Proposal, { before, after }: StoryEv
   const [from, to] = [lengthIn(before) + 1, lengthIn(after)]
   const what = commands.map((text) => `"${text}"`).join(', ')
   const places = from === to ? `entry ${to}` : `entries ${from} to ${to}`
-  const outcome = to < from ? 'which refuses: it does not lead' : `which appends ${places}`
+  const isLeader = after.some((one) => one.id === id && isLeading(one))
+  const refusal = isLeader ? 'which refuses it' : 'which refuses: it does not lead'
+  const outcome = to < from ? refusal : `which appends ${places}`
   const text = `A client sends ${what} to ${nameOf(id)}, ${outcome}.`
   return news(text, { servers: [id], rule: 'append', index: to < from ? null : from })
 }
@@ -393,7 +441,8 @@ function describeNetworkChange(
     }
     case 'partition': {
       const [first, ...others] = command.groups.map(namesOf)
-      const text = `The network is divided: ${first} can no longer reach ${others.join(', or ')}.`
+      const rest = others.join(', or ') || 'the others'
+      const text = `The network is divided: ${first} can no longer reach ${rest}.`
       return act(text, { label: 'divided' })
     }
     case 'drop': {

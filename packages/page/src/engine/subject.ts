@@ -37,6 +37,8 @@ export interface Subject {
   save(id: string): void
   /** Gives all disk writes a delay from now on. */
   startDiskDelays(): void
+  /** Gives the same delay to the disks that the script has paused, and will not resume. */
+  resumePausedDisks(): void
   /** Completes the pending disk writes, and makes all later writes instant. */
   endDiskDelays(): void
 }

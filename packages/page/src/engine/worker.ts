@@ -1,4 +1,5 @@
 /** Runs sessions in a thread of their own, so that the page stays smooth. */
+import { branchOff } from './branch.ts'
 import { openRun } from './comparison.ts'
 import type { RecordedRun } from './recorded-run.ts'
 import type { Flight, Moment } from './recording.ts'
@@ -43,29 +44,16 @@ function handleRequest(request: Request): Progress {
     return progressOf(session, 0, request.kind)
   }
   if (session === null) throw new Error('a session is opened first')
-  if (request.kind === 'act') return applyAction(session, request.action)
+  if (request.kind === 'act') {
+    const { run, from } = branchOff(session, request.action)
+    session = run
+    return progressOf(run, from, request.kind)
+  }
   const from = session.moments.length
   for (let i = 0; i < eventsPerResponseMax && session.last.time < request.until; i++) {
     if (!session.advance()) break
   }
   return progressOf(session, from, request.kind)
-}
-
-function applyAction(current: RecordedRun, action: Action): Progress {
-  const { plan, last, moments } = current
-  if (action.time >= last.time) {
-    const from = moments.length
-    current.act(action)
-    return progressOf(current, from, 'act')
-  }
-  const actions = plan.actions.filter(({ time }) => time <= action.time)
-  const from = moments.findIndex(({ time }) => time > action.time)
-  const branch = openRun({ ...plan, actions })
-  // Replay the run up to the time of the action.
-  branch.runWhile(() => branch.moments.length < from)
-  branch.act(action)
-  session = branch
-  return progressOf(branch, from, 'act')
 }
 
 function progressOf(of: RecordedRun, from: number, to: Request['kind']): Progress {
