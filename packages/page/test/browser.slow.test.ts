@@ -3,7 +3,7 @@
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import type { AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { basename, join } from 'node:path'
 import { gzipSync } from 'node:zlib'
 import { build, preview } from 'vite'
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
@@ -80,13 +80,24 @@ function at(time: string): string {
   return `.head text:text-is("${time} s")`
 }
 
-test('all that a browser loads has less than 200 kB when compressed', async ({ annotate }) => {
-  const bytes = readdirSync(output, { recursive: true, withFileTypes: true })
-    .filter((entry) => entry.isFile() && entry.name !== 'NOTICES.txt')
-    .map(({ parentPath, name }) => gzipSync(readFileSync(join(parentPath, name))).length)
-    .reduce((sum, length) => sum + length)
-  await annotate(`${Math.round(bytes / 1000)} kB compressed`)
-  expect(bytes).toBeLessThan(200_000)
+test('the lessons load less than 200 kB, and the console adds less than 40 kB', async (context) => {
+  const page = await browser.newPage({})
+  const loaded = new Set(['index.html'])
+  page.on('request', (request) => loaded.add(basename(request.url())))
+  await page.goto(`${address}#test/figure-7`)
+  await page.waitForSelector('.server')
+  await page.close()
+  const files = readdirSync(output, { recursive: true, withFileTypes: true }).filter(
+    (entry) => entry.isFile() && entry.name !== 'NOTICES.txt',
+  )
+  const [lessons, rest] = [true, false].map((isLoaded) =>
+    files
+      .filter(({ name }) => loaded.has(name) === isLoaded)
+      .reduce((sum, one) => sum + gzipSync(readFileSync(join(one.parentPath, one.name))).length, 0),
+  )
+  await context.annotate(`${lessons} and ${rest} bytes compressed`)
+  expect(lessons).toBeLessThan(200_000)
+  expect(rest).toBeLessThan(40_000)
 })
 
 test('steps back and forth give the same picture', async () => {
@@ -316,6 +327,152 @@ test('an action in the past begins another history, and the earlier one returns'
   await page.close()
 })
 
+/** The texts of the elements that a selector matches. */
+function texts(page: Page, selector: string): Promise<string[]> {
+  const all = `document.querySelectorAll(${JSON.stringify(selector)})`
+  return page.evaluate(`[...${all}].map((one) => one.textContent)`)
+}
+
+/** The user's actions in the address, as `300ms:crash 1`. */
+function actionsOf(page: Page): string[] {
+  return new URLSearchParams(new URL(page.url()).hash).getAll('do')
+}
+
+/** Selects a server, and presses one of its buttons. */
+async function press(page: Page, server: number, button: string): Promise<void> {
+  await page.click(`.server >> nth=${server - 1}`)
+  await page.click(`.actions >> text="${button}"`)
+}
+
+test('the run with the right rule has headings of its own', async () => {
+  const page = await open('#majority-of-even-cluster&at=3000')
+  await page.waitForSelector('.breach')
+  expect((await texts(page, '.chapter')).at(-1)).toMatch(/^s1 leads with two of four votes/)
+  await page.click('text=Play the same with the right rule')
+  await page.waitForSelector(at('0.000'))
+  await page.keyboard.press('ArrowRight')
+  await page.waitForSelector('.chapter >> text=Coming up')
+  await page.keyboard.press('End')
+  await page.keyboard.press('ArrowLeft')
+  await page.waitForSelector('.end >> text=No guarantee is broken')
+  expect((await texts(page, '.chapter')).at(-1)).toMatch(/^Two of four votes are not enough/)
+  expect(await count(page, '.server.filled')).toBe(0)
+  await page.close()
+})
+
+test('a changed run of a broken rule is not explained by the events of the script', async () => {
+  const page = await open('#vote-not-saved&at=0')
+  await press(page, 1, 'Stop')
+  await press(page, 2, 'Stop')
+  await page.waitForSelector('.server.stopped >> nth=1')
+  await page.selectOption('[aria-label="Speed"]', '10')
+  await page.click('[aria-label="Play"]')
+  await page.waitForSelector('.story >> text=/has not won term \\d\\d/')
+  expect(await count(page, '.breach, .chapter')).toBe(0)
+  // Here, a lost disk breaks the guarantee, and s1 has the second vote.
+  const actions = ['0ms:timeout 2', '0ms:cut 2↔3', '35ms:crash 1; wipe 1; restart 1; timeout 3']
+  const link = `#vote-not-saved&do=${actions.map(encodeURIComponent).join('&do=')}&at=300`
+  await page.evaluate(`location.hash = ${JSON.stringify(link)}`)
+  await page.waitForSelector('.breach')
+  expect(await texts(page, '.breach p')).toEqual(['s2 and s3 have both won term 1.'])
+  await page.close()
+})
+
+test('an action happens at the time shown, in a link and in a restored history', async () => {
+  const later = ['600:crash 1', '700:restart 1']
+  const page = await open(`#servers-3&do=${later.join('&do=')}&at=0`)
+  await press(page, 2, 'Stop')
+  await page.waitForSelector('.server.stopped')
+  expect(actionsOf(page)).toEqual(['0ms:crash 2'])
+  await page.click('.branch')
+  await page.waitForSelector('.server.stopped', { state: 'detached' })
+  expect(actionsOf(page)).toEqual(later)
+  await press(page, 3, 'Stop')
+  await page.waitForSelector('.server.stopped')
+  await page.waitForSelector(at('0.000'))
+  expect(actionsOf(page)).toEqual(['0ms:crash 3'])
+  // The history that the restored one has replaced is not lost either.
+  await page.click('.later')
+  await page.waitForSelector('.server.stopped >> text=s2')
+  expect(actionsOf(page)).toEqual(['0ms:crash 2'])
+  await page.close()
+})
+
+test('actions that an earlier action discards can be restored, also at full speed', async () => {
+  const page = await open('#servers-3&at=400')
+  await page.waitForSelector(at('0.400'))
+  await page.selectOption('[aria-label="Speed"]', '1')
+  // The second command is sent before the first one has its result.
+  await page.evaluate("for (const _ of [1, 2]) document.querySelector('.send button').click()")
+  await page.waitForSelector('.story >> text=A client sends "x=6"')
+  const first = actionsOf(page)
+  expect(first.length).toBe(2)
+  await page.click('.story >> text=becomes leader')
+  await press(page, 1, 'Stop')
+  await page.waitForSelector('.server.stopped')
+  const second = actionsOf(page)
+  await page.keyboard.press('Home')
+  await press(page, 3, 'Pause')
+  await page.waitForSelector('.server.paused')
+  const third = actionsOf(page)
+  await page.click('text=Other random numbers')
+  for (const actions of [third, second, first]) {
+    await page.click('.branch')
+    expect(actionsOf(page)).toEqual(actions)
+  }
+  await page.close()
+})
+
+test('a command goes to the selected one of two leaders, and stays as it was typed', async () => {
+  const page = await open('#lesson-8')
+  await reach(page, 8, 'before')
+  await page.click('.primary')
+  await reach(page, 8, 'after')
+  expect(await page.textContent('.send button')).toBe('Send to s3')
+  await page.keyboard.press('2')
+  await page.click('text=Send to s2')
+  await page.waitForSelector('.story >> text=A client sends "x=5" to s2')
+  await page.evaluate("location.hash = '#servers-3&at=400'")
+  await page.waitForSelector(at('0.400'))
+  await page.fill('.send input', 'x="1"; y=2')
+  await page.click('.send button')
+  await page.click('[aria-label="Play"]')
+  await page.waitForSelector('.panel >> text=x="1"; y=2')
+  await page.close()
+})
+
+test('the keyboard focus stays in the page when another situation is chosen', async () => {
+  const page = await open('#first-election&at=81.841')
+  await page.waitForSelector('.end')
+  await page.evaluate("document.querySelector('.end button').focus()")
+  await page.keyboard.press('Enter')
+  await page.waitForSelector('main:focus')
+  await page.evaluate("document.querySelector('.pick').focus()")
+  await page.keyboard.press('Enter')
+  await page.waitForSelector('dialog[open]')
+  await page.keyboard.press('Tab')
+  await page.keyboard.press('Enter')
+  await page.waitForSelector('.pick:focus >> text=A first lesson')
+  await page.close()
+})
+
+test.for([
+  { width: 390, height: 664 },
+  { width: 844, height: 390 },
+])('a phone shows a broken guarantee beside its cluster at $width × $height', async (viewport) => {
+  const page = await open('#vote-not-saved&at=3000', { viewport })
+  await page.waitForSelector('.breach')
+  expect(await areInView(page, '.breach, .server, .copy, [aria-label="Keys and marks"]')).toBe(true)
+  expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(viewport.width)
+  // The run has ended, so only its past takes actions.
+  expect(await count(page, ':is(.actions, .send, .hint) button:enabled')).toBe(0)
+  await page.click('[aria-label="One event back"]')
+  await page.waitForSelector('.actions button:enabled')
+  const stage = 'getComputedStyle(document.querySelector(".stage"))'
+  expect(await page.evaluate(`${stage}.touchAction`)).toBe('none')
+  await page.close()
+})
+
 test('a link to a situation that does not exist says so', async () => {
   const page = await open('#nonsense')
   await page.waitForSelector('.problem >> text=there is no situation named nonsense')
@@ -424,6 +581,41 @@ test('a command that the demo rejects stays in its field', async () => {
   await page.click('.send button')
   await page.waitForSelector('.problem >> text=a command may have only')
   expect(await page.inputValue('.send input')).toBe('x=5')
+  await page.close()
+})
+
+test('the page of the demo recovers from a missing token, and from a failed request', async () => {
+  const workplace = new Workplace()
+  onTestFinished(() => workplace.remove())
+  const run = workplace.start(['demo', '--page'])
+  const [, url = ''] = await run.shows(/ in a browser: (http:\S+)$/m)
+  // Not with `open`, since the browser logs the rejections as errors.
+  const page = await browser.newPage({})
+  await page.goto(url.replace(/#.*/, '#servers-5&at=700'))
+  await page.waitForSelector('.server.filled', { timeout: 150_000 })
+  await page.click('.sources >> text=This cluster')
+  await page.waitForSelector('.problem >> text=The servers do not answer')
+  expect(await count(page, '.server, .story li')).toBe(0)
+  await page.goto(url)
+  await page.waitForSelector('.server.filled')
+  expect([await count(page, '.server'), await count(page, '.problem')]).toEqual([3, 0])
+  const failOnce = `(() => {
+    const working = fetch
+    window.fetch = () => {
+      window.fetch = working
+      return Promise.reject(new TypeError('Failed to fetch'))
+    }
+  })()`
+  await page.evaluate(failOnce)
+  await page.click('.send button')
+  await page.waitForSelector('.problem >> text=It may have taken effect')
+  await page.fill('.send input', 'x=5')
+  await page.click('.send button')
+  await page.waitForSelector('.problem >> text=a command may have only')
+  await page.fill('.send input', 'again')
+  await page.click('.send button')
+  await page.waitForSelector('.problem', { state: 'detached' })
+  await page.waitForSelector('.entry.committed >> text=again')
   await page.close()
 })
 

@@ -60,6 +60,22 @@ test('a server becomes a candidate only when its timer has visibly run out', () 
   expect(leftMs).toEqual([0, 0, 0])
 })
 
+test('the step that explains the dashed outline begins with one, and ends without', () => {
+  const step = steps.findIndex(({ text }) => text.includes('dashed'))
+  const inMemory = [step - 1, step].map((one) => {
+    const run = openRun({
+      script: firstLesson[one]?.script ?? '',
+      seed: 42,
+      mistake: null,
+      actions: [],
+    })
+    run.runWhile(() => run.scriptEnd === null)
+    const { servers = [] } = run.moments.findLast(({ time }) => time <= (run.scriptEnd ?? 0)) ?? {}
+    return servers.filter(({ log, durableIndex }) => log.length > durableIndex).length
+  })
+  expect(inMemory).toEqual([1, 0])
+})
+
 test('each term is explained where it is first used', () => {
   const all = steps.map(({ text, action, result }) => `${text} ${action} ${result}`).join(' ')
   const terms = [...all.matchAll(/\*(.+?)\*/g)]

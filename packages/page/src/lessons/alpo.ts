@@ -21,6 +21,7 @@ timeout 1; deliver
 expect leader 1
 # A client sends a command.
 propose 1 "x"; deliver
+expect logs equal
 # The next heartbeat.
 heartbeat 1; deliver
 on alpo expect commitIndex 1 at 1; on alpo expect commitIndex 0 at 2 3
@@ -39,10 +40,10 @@ const twoVotes: Situation = {
   command,
   script: `protocol alpo raft
 servers 1 2 3
-# s1 cannot reach s3, and wins with the vote of s2.
+# s1 cannot reach s3, and wins with the vote of s2. Its next messages are lost.
 cut 1↔3
-timeout 1; deliver
-expect leader 1
+timeout 1; deliver 2 rounds; drop
+expect leader 1; expect log empty at 2 3
 # s2 crashes, and starts again from its disk.
 crash 2; restart 2
 on alpo expect vote none at 2; on raft expect vote 1 at 2
@@ -67,8 +68,9 @@ servers 1 2 3
 timeout 1; deliver RequestVoteRequest 1→3; deliver responses; drop
 timeout 2; drop; timeout 2; deliver RequestVoteRequest 2→3; deliver responses
 propose 1 "a" "b"; propose 2 "c"; drop
+expect leader 2; expect term 1 at 1; expect log empty at 3
 # s3 stands in term 3, which ends the other two terms. Both refuse it, and it crashes.
-timeout 3; deliver; crash 3
+timeout 3; deliver; expect no leader; expect term 3; crash 3
 # From here on everything works. s1 stands first, then s2.
 timeout 1; deliver; timeout 2; deliver
 on alpo expect no leader; on alpo expect electable none
@@ -103,7 +105,7 @@ drop
 heartbeat 3; deliver 3→2; deliver 2→3; drop
 timeout 3; deliver RequestVoteRequest 3→2; deliver responses
 expect leader 3
-# The log of s3 replaces the others, and what ALPO has committed with them.
+# The log of s3 replaces that of s2, and with it the entry that ALPO has committed.
 deliver 2↔3
 on alpo propose 3 "x=7"; on alpo deliver 2↔3
 on raft heartbeat 3; on raft deliver 2↔3

@@ -57,7 +57,7 @@ export const steps: readonly Step[] = [
     result:
       's2 and s3 voted for s1, which now leads term 1. Its log has a first *entry*: a *no-op*, ' +
       'without a command, with which every leader begins. The two boxes carry copies of it.',
-    script: 'deliver 2 rounds',
+    script: 'disk 1 holds; deliver 2 rounds',
   },
   {
     title: 'Replication',
@@ -68,9 +68,9 @@ export const steps: readonly Step[] = [
       'has a dashed outline.',
     action: 'Deliver the entry',
     result:
-      'All three disks have entry 1, but the leader does not know that yet. It waits for the ' +
-      'answers, the two dots on their way to s1.',
-    script: 'deliver 1 round',
+      'All three disks have entry 1, so no outline is dashed. But the leader does not know that ' +
+      'yet. It waits for the answers, the two dots on their way to s1.',
+    script: 'disk 1 saves; deliver 1 round',
   },
   {
     title: 'The commit',

@@ -33,6 +33,7 @@ export const lectureSituations: readonly Situation[] = [
 # s1 and s2 stand at the same time. s3 and s4 hear s1 first, and s5 hears s2.
 timeout 1; timeout 2
 deliver 1→3; deliver 1→4; deliver 2→5
+expect vote 1 at 3 4; expect vote 2 at 5
 # With its own vote, s1 needs two more.
 deliver 3→1; deliver 4→1
 expect leader 1; expect candidate 2
@@ -60,6 +61,7 @@ expect leader 2; expect term 2 at 2 3
 # The network recovers. s1 still leads term 1, and writes to s3.
 heal
 heartbeat 1; deliver 1→3
+expect term 1 at 1
 # The answer has the later term.
 deliver 3→1
 expect follower 1; expect term 2 at 1
@@ -162,11 +164,13 @@ expect leader 2; expect logs equal
     script: `servers 1 2 3
 # Phase 1a, prepare(1): s1 proposes to lead under number 1.
 timeout 1; deliver RequestVoteRequest
+expect candidate 1; expect term 1
 # Phase 1b, promise(1): s2 and s3 ignore smaller numbers from now on.
 deliver RequestVoteResponse
 expect leader 1
 # Phase 2a, accept(1, value): s1 sends a value for the first place of the log.
 deliver AppendEntriesRequest
+expect log 1
 # Phase 2b, accepted(1): with a majority the value is chosen.
 deliver AppendEntriesResponse
 expect commitIndex 1 at 1
@@ -220,12 +224,13 @@ expect leader 2; expect log 1,1,3 at 2 3
     experiment: 'election-timeout',
     mistake: 'identical-timeouts',
     isRandom: true,
+    awaitsLeader: true,
     script: `servers 1 2 3 4 5
 options electionTimeoutMinMs=150 electionTimeoutMaxMs=170
 leader 1
 run 80ms
-# s1 crashes between two heartbeats. The clock is running.
-crash 1; run 500ms
+# s1 crashes. The clock is running.
+crash 1; expect no leader; run 500ms
 `,
   }),
 ]

@@ -11,9 +11,21 @@ export interface Mistake {
   /** The correct rule, and its section of the dissertation. */
   readonly rule: string
   readonly section: string
+  /**
+   * Both rules play the same commands. A comment or an expectation that holds for only one of them
+   * begins with `broken:` or `right:`.
+   */
   readonly script: string
-  /** Why the harm follows from the mistake. */
+  /** Why the harm follows from the mistake. It describes only the script's own run. */
   readonly lesson: string
+}
+
+/** Returns the script of a mistake for the broken rule, or for the right one. */
+export function scriptOf({ script }: Mistake, isMistaken: boolean): string {
+  const [own, other] = isMistaken ? ['broken', 'right'] : ['right', 'broken']
+  return script
+    .replace(new RegExp(`^${other}: .*\\n`, 'gm'), '')
+    .replace(new RegExp(`^${own}: `, 'gm'), '')
 }
 
 export const mistakes: readonly Mistake[] = [
@@ -28,10 +40,15 @@ export const mistakes: readonly Mistake[] = [
     script: `servers 1 2 3
 # s3 votes for s1, which leads with two of three votes.
 timeout 1; deliver 1→3; deliver 3→1
-# s3 crashes, and starts again from its disk. The vote is not there.
+expect vote 1 at 3; expect leader 1
+broken: # s3 crashes, and starts again from its disk. The vote is not there.
+right: # s3 crashes, and starts again from its disk, which has the vote.
 crash 3; restart 3
+broken: expect vote none at 3
+right: expect vote 1 at 3
 # s2 has heard nothing yet, and asks for votes in the same term.
-timeout 2; deliver 2→3; deliver 3→2
+timeout 2; expect term 1; deliver 2→3; deliver 3→2
+right: expect candidate 2
 `,
   },
   {
@@ -43,12 +60,19 @@ timeout 2; deliver 2→3; deliver 3→2
       'The vote of s3 counted for s1, but the crash came before the write. A promise must be ' +
       'durable before another server can rely on it.',
     script: `servers 1 2 3
-# The disk of s3 is slow. Its vote is on its way before the write is complete.
+broken: # The disk of s3 is slow. Its vote is on its way before the write is complete.
+right: # The disk of s3 is slow. Its vote waits for the write, so s1 does not receive it.
 disk 3 holds
 timeout 1; deliver 1→3; deliver 3→1
-# s3 crashes. Its disk knows nothing of the vote.
+expect vote 1 at 3; expect saved vote none at 3
+broken: expect leader 1
+right: expect candidate 1
+broken: # s3 crashes. Its disk knows nothing of the vote.
+right: # s3 crashes, and loses a vote that no server has counted. It may vote for s2.
 crash 3; disk 3 saves; restart 3
+expect vote none at 3
 timeout 2; deliver 2→3; deliver 3→2
+right: expect leader 2; expect candidate 1
 `,
   },
   {
@@ -60,8 +84,13 @@ timeout 2; deliver 2→3; deliver 3→2
     script: `servers 1 2 3
 # Two servers stand at the same time, in the same term.
 timeout 1; timeout 2
-# s3 votes for the first, and for the second as well.
-deliver 1→3; deliver 2→3; deliver 3→1; deliver 3→2
+expect candidate 1 2; expect term 1 at 1 2
+broken: # s3 votes for the first, and for the second as well.
+right: # s3 votes for the first, and refuses the second.
+deliver 1→3; expect vote 1 at 3; deliver 2→3
+broken: expect vote 2 at 3
+deliver 3→1; deliver 3→2
+right: expect vote 1 at 3; expect leader 1; expect candidate 2
 `,
   },
   {
@@ -74,8 +103,12 @@ deliver 1→3; deliver 2→3; deliver 3→1; deliver 3→2
 # The network splits the four servers into halves.
 partition 1 2 | 3 4
 timeout 1; deliver
-# s1 leads with two of four votes. The other half elects a leader, too.
+expect vote 1 at 1 2; expect vote none at 3 4
+broken: # s1 leads with two of four votes. The other half elects a leader, too.
+broken: expect leader 1
+right: # Two of four votes are not enough for s1. The other half elects no leader either.
 timeout 3; deliver
+right: expect vote 3 at 3 4; expect no leader
 `,
   },
   {
@@ -85,13 +118,15 @@ timeout 3; deliver
     section: '3.6.1',
     lesson:
       '"x" was committed on s1 and s2. s2 should have refused its vote, because s3 lacks it. Now ' +
-      's3 will overwrite an entry that was acknowledged to a client.',
+      's3 leads without an entry that was acknowledged to a client.',
     script: `servers 1 2 3, leader 1
 # "x" reaches s2. That is a majority, and s1 commits it. s3 has not received it.
 hold 1→3
 propose 1 "x"; deliver 1↔2
+expect commitIndex 2 at 1; expect log 1,1 at 2; expect log 1 at 3
 # s1 crashes, and s3 asks for votes.
-crash 1; timeout 3; deliver 3→2; deliver 2→3
+crash 1; timeout 3; expect candidate 3; deliver 3→2; deliver 2→3
+right: expect no leader
 `,
   },
   {
@@ -106,10 +141,14 @@ crash 1; timeout 3; deliver 3→2; deliver 2→3
 log 1 = 1,1,1,1; log 2 = 1; log 3 = 1
 # s1 has three entries that no other server has, and is cut off.
 partition 1 | 2 3
+expect log 1,1,1,1 at 1; expect log 1 at 2 3
 # s2 leads term 2, and commits "x".
 timeout 2; deliver; propose 2 "x"; deliver
+expect leader 2; expect term 2 at 2; expect commitIndex 3 at 2
 # s2 crashes, and s1 is back. It needs a term in which s3 has not voted yet.
-crash 2; heal; timeout 1; deliver; timeout 1; deliver 1→3; deliver 3→1
+crash 2; heal; timeout 1; deliver; expect vote 2 at 3
+timeout 1; deliver 1→3; deliver 3→1
+right: expect no leader
 `,
   },
   {
@@ -120,8 +159,12 @@ crash 2; heal; timeout 1; deliver; timeout 1; deliver 1→3; deliver 3→1
     lesson:
       'This is Figure 8. The entry of term 2 was on a majority, but s5 has an entry of term 3, ' +
       'and can still win. Only an entry of term 4 on a majority would have prevented that.',
-    script: `${figure8Beginning}# s1 has committed its old entry, and crashes.
+    script: `${figure8Beginning}broken: # s1 has committed its old entry, and crashes.
+broken: expect commitIndex 2 at 1
+right: # s1 has not committed its old entry, and crashes. So s5 may replace the entry.
+right: expect commitIndex 0
 drop; crash 1; restart 5; timeout 5; deliver; timeout 5; deliver
+right: expect log 1,3,5
 `,
   },
   {
@@ -136,8 +179,11 @@ drop; crash 1; restart 5; timeout 5; deliver; timeout 5; deliver
 log 1 = 1,2; log 2 = 1,1; log 3 = 1,2
 # s1 leads term 3. The logs of s1 and s2 differ at index 2.
 timeout 1; deliver 1→3; deliver 3→1
-# s1 sends its next entry to s2.
-deliver 1→2
+expect leader 1; expect log 1,2,3 at 1
+broken: # s1 sends its next entry to s2, which takes it.
+right: # s1 sends its next entry to s2, which rejects it.
+expect log 1,1 at 2; deliver 1→2
+right: expect log 1,1 at 2
 `,
   },
   {
@@ -147,13 +193,15 @@ deliver 1→2
     section: '3.5',
     lesson:
       's2 acknowledged entries that it did not store. It then applied its own old ones, and its ' +
-      'state differs from that of all others.',
+      'state differs from that of the leader.',
     script: `servers 1 2 3
 log 1 = 1,2; log 2 = 1,1,1,1; log 3 = 1,2
 # s1 leads term 3. s2 has old entries that must go.
 timeout 1; deliver 1→3; deliver 3→1
+expect leader 1; expect term 3 at 1; expect log 1,1,1,1 at 2
 deliver 1↔2
 deliver; heartbeat 1; deliver
+right: expect logs equal
 `,
   },
   {
@@ -169,10 +217,14 @@ hold 1→3
 # The network repeats the message with "a", and holds one copy back.
 propose 1 "a"; repeat 1→2 as late
 propose 1 "b"; deliver 1→2; deliver 2→1
+expect log 1,1,1 at 1 2; expect commitIndex 3 at 1
 # Both commands are on s1 and s2, and committed. Now the old copy arrives.
 deliver late
+broken: expect log 1,1 at 2
+right: expect log 1,1,1 at 2
 # s1 crashes, and s2 becomes leader.
-crash 1; timeout 2; deliver 2→3; deliver 3→2
+crash 1; expect down 1; timeout 2; deliver 2→3; deliver 3→2
+right: expect leader 2; expect log 1,1,1,2 at 2
 `,
   },
   {
@@ -185,11 +237,16 @@ crash 1; timeout 2; deliver 2→3; deliver 3→2
       'has it.',
     script: `servers 1 2 3, leader 1
 hold 1→3
-# The disk of s2 is slow. s2 confirms "x" all the same, and s1 commits it.
+broken: # The disk of s2 is slow. s2 confirms "x" all the same, and s1 commits it.
+right: # The disk of s2 is slow. Its answer waits for the write, so s1 does not commit "x".
 disk 2 holds
 propose 1 "x"; deliver 1→2; deliver 2→1
+expect saved log 1 at 2
+broken: expect commitIndex 2 at 1
+right: expect commitIndex 1 at 1
 # Both lose power. Only s2 comes back.
 crash 1; crash 2; disk 2 saves; restart 2
+expect down 1; expect log 1 at 2
 timeout 2; deliver 2→3; deliver 3→2
 `,
   },
@@ -202,8 +259,10 @@ timeout 2; deliver 2→3; deliver 3→2
       'No guarantee of safety is broken, but the cluster never serves a client. A few ' +
       'milliseconds of randomness would be enough.',
     script: `servers 1 2 3
-# All three servers start together, and wait equally long.
-run 1900ms
+broken: # All three servers start together, and wait equally long.
+right: # All three servers start together. Their timeouts differ, and s2 stands first.
+expect term 0; run 1900ms
+right: expect leader 2; expect term 1
 `,
   },
 ]

@@ -19,6 +19,8 @@ export interface Situation {
   readonly command?: string
   /** Whether another seed gives a different run. */
   readonly isRandom?: boolean
+  /** Whether the situation ends only when a server leads, and reports how long that took. */
+  readonly awaitsLeader?: boolean
   /** The index of this step in the first lesson; absent for all other situations. */
   readonly step?: number
   readonly script: string
@@ -42,15 +44,19 @@ const leaderCutOff: Situation = {
 # s2 is elected first, and commits three commands.
 timeout 2; run 45ms
 propose 2 "a"; run 12ms; propose 2 "b"; run 12ms; propose 2 "c"; run 60ms
+expect leader 2; expect commitIndex 4 at 2
 # s2 hands over to s1, which leads term 2.
 transfer 1 at 2; run 70ms
 propose 1 "d"; run 45ms
+expect leader 1; expect term 2
 # The network cuts off s1. It does not notice at once, and still takes commands.
 partition 1 | 2 3 4 5
 propose 1 "p"; propose 1 "q"; run 60ms
+expect leader 1; expect log 1x4,2x4 at 1
 # The others hear no leader any more. s3 is the first to act.
 timeout 3; run 60ms
 propose 3 "x=4"; run 60ms
+expect leader 3; expect term 2 at 1
 # The network recovers.
 heal; run 120ms
 expect logs equal; expect leader 3
@@ -226,7 +232,7 @@ term all = 6
 timeout 1; deliver RequestVoteRequest; deliver responses to 1
 expect leader 1
 # s2 lacks two entries.
-deliver 1↔2
+expect log 1,1,4 at 2; deliver 1↔2
 # s3 has five entries that no other server has.
 deliver 1↔3
 heartbeat 1; deliver
@@ -275,14 +281,19 @@ term all = 7
 timeout 1; deliver RequestVoteRequest; deliver responses to 1
 expect leader 1
 # s2 lacks one entry.
+expect log 1,1,1,4,4,5,5,6,6 at 2
 deliver 1↔2
 # s3 lacks six.
+expect log 1,1,1,4 at 3
 deliver 1↔3
 # s4 has one too many, of term 6.
+expect log 1,1,1,4,4,5,5,6,6,6,6 at 4
 deliver 1↔4
 # s5 has two too many, of term 7.
+expect log 1,1,1,4,4,5,5,6,6,6,7,7 at 5
 deliver 1↔5
 # s6 has two too many, and lacks five.
+expect log 1,1,1,4,4,4,4 at 6
 deliver 1↔6
 # s7 has eight that the leader has never seen.
 deliver 1↔7
@@ -298,14 +309,17 @@ log all = 1
 # a: s1 leads term 2, and its entry reaches only s2.
 timeout 1; deliver RequestVoteRequest; deliver responses
 deliver 1→2; drop
+expect leader 1; expect log 1,2 at 1 2; expect log 1 at 3 4 5
 # b: s1 crashes. s5 leads term 3, and keeps its own entry to itself.
 crash 1; timeout 5
 drop 5→2; deliver RequestVoteRequest; deliver responses
+expect leader 5; expect log 1,3 at 5; expect log 1 at 3 4
 drop; crash 5
 # c: s1 leads again, in term 4, and gives its old entry to s3 and s4.
 restart 1; timeout 1; deliver; timeout 1; deliver RequestVoteRequest; deliver responses
 deliver 1→3; deliver 3→1; deliver 1→3; deliver 3→1
 deliver 1→4; deliver 4→1; deliver 1→4; deliver 4→1
+expect leader 1; expect term 4 at 1; expect log 1,2 at 3 4
 `
 
 const figure8Overwritten: Situation = {
@@ -320,7 +334,7 @@ const figure8Overwritten: Situation = {
   command: 'node bin/kontiki.js scenario test/scenarios/figure-8-overwritten.txt',
   script: `${figure8Beginning}drop
 expect log 1,2 at 2 3 4; expect commitIndex 0
-# d: s1 crashes. s5 has the latest last term, wins, and replaces the entry everywhere.
+# d: s1 crashes. s5 has the latest last term, wins, and replaces the entry on s2, s3 and s4.
 crash 1; restart 5; timeout 5; deliver; timeout 5; deliver; heartbeat 5; deliver
 expect leader 5; expect log 1,3,5; expect commitIndex 3
 `,

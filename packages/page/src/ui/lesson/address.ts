@@ -1,22 +1,17 @@
 /**
  * The address of the page holds all that a run depends on, so that a link shows the same run on
- * another machine: `#cut-off&seed=42&at=487.1&do=300.5:crash 1`.
+ * another machine: `#cut-off&seed=42&at=487.1&do=300.5ms:crash 1`.
+ *
+ * In the first format of links, the time of an action has no unit. Such an action also moved the
+ * servers' clocks, and still does, so that stored links keep their runs.
  */
 import { effect } from '@preact/signals'
+import { firstSeed, type Run } from '../../lessons/plan.ts'
 import { hasCluster } from '../shared/server.ts'
 import { openCluster } from './cluster.ts'
 import { openDialog } from './dialogs.tsx'
 import * as player from './player.ts'
-import {
-  firstSeed,
-  isKnownSituation,
-  linkTimeMaxMs,
-  loadScenarios,
-  open,
-  problem,
-  type Run,
-  run,
-} from './simulation.ts'
+import { isKnownSituation, linkTimeMaxMs, loadScenarios, open, problem, run } from './simulation.ts'
 
 /** Marks the ids of the test suite's scenarios, which are loaded only on demand. */
 const scenarioPrefix = 'test/'
@@ -30,7 +25,9 @@ function hashOf(run: Run, at: number | null): string {
   if (seed !== firstSeed) fields.set('seed', String(seed))
   if (!isMistaken) fields.set('rule', 'right')
   if (timeouts !== null) fields.set('timeouts', timeouts)
-  for (const { time, text } of actions) fields.append('do', `${time}:${text}`)
+  for (const { time, text, repeatsPause } of actions) {
+    fields.append('do', `${time}${repeatsPause === true ? '' : 'ms'}:${text}`)
+  }
   if (at !== null) fields.set('at', String(Math.round(at * 1000) / 1000))
   const rest = fields.toString()
   return rest === '' ? situation : `${situation}&${rest}`
@@ -42,7 +39,9 @@ function parseHash(hash: string): { readonly run: Run; readonly at: number | nul
   const fields = new URLSearchParams(rest.join('&'))
   const actions = fields.getAll('do').map((field) => {
     const colon = field.indexOf(':')
-    return { time: Number(field.slice(0, colon)), text: field.slice(colon + 1) }
+    const [time, text] = [field.slice(0, colon), field.slice(colon + 1)]
+    if (time.endsWith('ms')) return { time: Number(time.slice(0, -2)), text }
+    return { time: Number(time), text, repeatsPause: true }
   })
   const [seed, at] = [fields.get('seed'), fields.get('at')].map(numberOf)
   return {
@@ -90,10 +89,8 @@ export function syncWithUrl(): void {
     if (situation !== '') problem.value = `there is no situation named ${situation}`
   }
   void show()
-  let written = location.hash
   let isFirst = true
   addEventListener('hashchange', () => {
-    if (location.hash === written) return
     openDialog.value = null
     void show()
   })
@@ -109,6 +106,5 @@ export function syncWithUrl(): void {
     isFirst = false
     if (isOpened) return
     history.replaceState(null, '', text)
-    written = location.hash
   })
 }

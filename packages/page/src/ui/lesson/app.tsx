@@ -1,7 +1,7 @@
 /** The layout of the page: the header, the cluster, the logs, the story, and the timeline. */
 import { type Signal, signal } from '@preact/signals'
-import { type JSX, render } from 'preact'
-import { useEffect } from 'preact/hooks'
+import { type ComponentChildren, type JSX, render } from 'preact'
+import { useEffect, useRef } from 'preact/hooks'
 import { clustersOf } from '../../engine/recording.ts'
 import { firstSituation } from '../../lessons/situations.ts'
 import { clusterHash, hasCluster, hasConsole } from '../shared/server.ts'
@@ -10,11 +10,21 @@ import { shareableLink, syncWithUrl } from './address.ts'
 import { isConnected, openCluster, refusal } from './cluster.ts'
 import { type DialogName, Dialogs, openDialog } from './dialogs.tsx'
 import { Guide } from './guide.tsx'
-import { Introduction, Outcome, RestoreRunButton } from './lesson.tsx'
+import { BreachOfAlpo, HistoryButtons, Introduction, Outcome, ScriptEnd } from './lesson.tsx'
 import { Logs } from './logs.tsx'
 import * as player from './player.ts'
+import { isSmallScreen } from './screen.ts'
 import { ServerPanel } from './server-panel.tsx'
-import { mistake, open, openSituation, problem, run, situation, step } from './simulation.ts'
+import {
+  mistake,
+  open,
+  openedRuns,
+  openSituation,
+  problem,
+  run,
+  situation,
+  step,
+} from './simulation.ts'
 import { Stage } from './stage.tsx'
 import { Code, Story } from './story.tsx'
 import { Timeline } from './timeline.tsx'
@@ -38,24 +48,17 @@ function App(): JSX.Element {
       removeEventListener('click', blurClickedButton)
     }
   }, [])
+  const main = useRef<HTMLElement>(null)
+  useEffect(() => {
+    // The button that has opened another run may be gone, and the keyboard focus with it.
+    const isLost = openedRuns.value > 1 && document.activeElement === document.body
+    if (isLost) main.current?.focus({ preventScroll: true })
+  }, [openedRuns.value])
   return (
     <>
       <Header />
-      <nav class="parts" aria-label="Parts of the page">
-        {tabs.map((name) => (
-          <button
-            key={name}
-            type="button"
-            aria-pressed={activeTab.value === name}
-            onClick={() => {
-              activeTab.value = name
-            }}
-          >
-            {name}
-          </button>
-        ))}
-      </nav>
-      <main data-part={step.value === null ? activeTab.value : 'Lesson'}>
+      <Tabs />
+      <main ref={main} tabIndex={-1} data-part={step.value === null ? activeTab.value : 'Lesson'}>
         {step.value !== null && <Guide step={step.value} />}
         <section class="cluster">
           <h2>Cluster</h2>
@@ -76,16 +79,43 @@ function App(): JSX.Element {
           {player.isReal.value ? (
             <Story before={isConnected.value && <RealServers />} after={null} />
           ) : (
-            <Story before={step.value === null && <Introduction />} after={<Outcome />} />
+            <Story
+              before={step.value === null && <Introduction />}
+              after={
+                <>
+                  <ScriptEnd />
+                  {!isSmallScreen.value && <Outcome />}
+                </>
+              }
+            />
           )}
         </section>
       </main>
-      <ErrorMessage />
+      <Notices />
       <Timeline after={player.isReal.value && <Now />}>
-        <RestoreRunButton />
+        <HistoryButtons />
       </Timeline>
       <Dialogs />
     </>
+  )
+}
+
+function Tabs(): JSX.Element {
+  return (
+    <nav class="parts" aria-label="Parts of the page">
+      {tabs.map((name) => (
+        <button
+          key={name}
+          type="button"
+          aria-pressed={activeTab.value === name}
+          onClick={() => {
+            activeTab.value = name
+          }}
+        >
+          {name}
+        </button>
+      ))}
+    </nav>
   )
 }
 
@@ -110,8 +140,8 @@ function Header(): JSX.Element {
         )}
         {!player.isReal.value && (
           <>
-            <button type="button" onClick={() => show('mistakes')}>
-              Break a rule…
+            <button type="button" aria-label="Break a rule…" onClick={() => show('mistakes')}>
+              Break<span class="optional"> a rule</span>…
             </button>
             <CopyLink />
           </>
@@ -158,30 +188,48 @@ function RealServers(): JSX.Element {
   )
 }
 
-/** Shows an error. It sits above the buttons, so it is visible in every tab on a narrow screen. */
-function ErrorMessage(): JSX.Element | null {
-  const text = player.isReal.value ? problemOfServers() : problemOfRun()
-  if (text === null) return null
+/** Errors, and on a small screen the outcome of a run. They are visible in every tab. */
+function Notices(): JSX.Element {
+  if (player.isReal.value) return <ProblemsOfServers />
   return (
-    <p class="problem" role="alert">
-      {text}
-    </p>
+    <div class="notices">
+      {problem.value !== null && <Problem>Not understood: {problem.value}</Problem>}
+      {isSmallScreen.value && <Outcome />}
+      {isSmallScreen.value && <BreachOfAlpo />}
+    </div>
   )
 }
 
-function problemOfServers(): string | null {
+function ProblemsOfServers(): JSX.Element {
   const { servers } = player.moment.value
   const silent = servers.filter(({ status }) => status === 'unreachable').length
-  const alert = `No answer from ${silent} of ${servers.length} servers. See the console.`
-  if (isConnected.value) return silent > 0 && silent < servers.length ? alert : refusal.value
   return (
-    'The servers do not answer. If they run, open the whole address that they have printed. ' +
-    'It ends with a token, which is new after each start.'
+    <div class="notices">
+      {!isConnected.value && (
+        <Problem>
+          The servers do not answer. If they run, open the whole address that they have printed. It
+          ends with a token, which is new after each start.{' '}
+          <button type="button" class="quiet" onClick={openCluster}>
+            Try again
+          </button>
+        </Problem>
+      )}
+      {isConnected.value && silent > 0 && silent < servers.length && (
+        <Problem>
+          No answer from {silent} of {servers.length} servers. See the console.
+        </Problem>
+      )}
+      {refusal.value !== null && <Problem>{refusal.value}</Problem>}
+    </div>
   )
 }
 
-function problemOfRun(): string | null {
-  return problem.value === null ? null : `Not understood: ${problem.value}`
+function Problem({ children }: { readonly children: ComponentChildren }): JSX.Element {
+  return (
+    <p class="problem" role="alert">
+      {children}
+    </p>
+  )
 }
 
 function Now(): JSX.Element {
@@ -240,6 +288,7 @@ function CopyLink(): JSX.Element {
 function Network(): JSX.Element {
   const { what, cut, arrived } = player.moment.value
   const message = player.flights.get(arrived ?? -1)?.text.replace(/^\S+ /, '')
+  const isOver = !player.canAct.value
   const isStill = !player.isPlaying.value && player.index.value > 0
   return (
     <div class="hint">
@@ -247,7 +296,7 @@ function Network(): JSX.Element {
       {isStill && message !== undefined && <code>{message}</code>}
       <div>
         {!player.isReal.value && (
-          <button type="button" onClick={() => show('messages')}>
+          <button type="button" disabled={isOver} onClick={() => show('messages')}>
             Drop a message…
           </button>
         )}
@@ -257,7 +306,7 @@ function Network(): JSX.Element {
           </button>
         )}
         {cut.length > 0 && (
-          <button type="button" onClick={() => player.act('heal')}>
+          <button type="button" disabled={isOver} onClick={() => player.act('heal')}>
             Repair the network
           </button>
         )}

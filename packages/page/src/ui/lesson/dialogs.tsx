@@ -24,6 +24,12 @@ function close(): void {
   openDialog.value = null
 }
 
+/** Closes a dialog with its native `close`, which returns the focus to where it was before. */
+function closeDialogOf(button: Element): void {
+  button.closest('dialog')?.close()
+  close()
+}
+
 interface ChoiceProps {
   readonly id: string
   readonly title: string
@@ -37,8 +43,8 @@ function Choice({ id, title, about }: ChoiceProps): JSX.Element {
         type="button"
         class="choice"
         aria-current={run.value.situation === id}
-        onClick={() => {
-          close()
+        onClick={({ currentTarget }) => {
+          closeDialogOf(currentTarget)
           openSituation(id)
         }}
       >
@@ -107,8 +113,7 @@ function Messages(): JSX.Element {
                 type="button"
                 class="choice"
                 onClick={({ currentTarget }) => {
-                  // The native `close` returns the focus to the element that opened the dialog.
-                  currentTarget.closest('dialog')?.close()
+                  closeDialogOf(currentTarget)
                   drop(id)
                 }}
               >

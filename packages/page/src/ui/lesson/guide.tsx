@@ -3,17 +3,17 @@ import { computed, type ReadonlySignal } from '@preact/signals'
 import type { ComponentChildren, JSX } from 'preact'
 import { useEffect } from 'preact/hooks'
 import { firstLesson, type Step, steps } from '../../lessons/first-lesson.ts'
+import { isChanged } from '../../lessons/plan.ts'
 import { hasCluster } from '../shared/server.ts'
 import { openDialog } from './dialogs.tsx'
 import * as player from './player.ts'
-import { firstSeed, openSituation, prefersReducedMotion, run, stepStart } from './simulation.ts'
+import { openSituation, prefersReducedMotion, run, stepStart } from './simulation.ts'
 
 /** Where playback is within a step. `away`: the reader has changed the run, or left the step. */
 type Phase = 'before' | 'during' | 'after' | 'away'
 
 const phase: ReadonlySignal<Phase> = computed(() => {
-  const { actions, seed, timeouts } = run.value
-  if (actions.length > 0 || seed !== firstSeed || timeouts !== null) return 'away'
+  if (isChanged(run.value)) return 'away'
   const [start, now, end] = [stepStart.value, player.time.value, player.stopAt.value]
   if (start === null || now === start) return 'before'
   if (now < start || now > end) return 'away'

@@ -1,20 +1,23 @@
-/** UI that only a simulation has: its question, its outcome, and the button to restore a run. */
+/** UI that only a simulation has: its question, its outcome, and the buttons that restore a run. */
 import { changes } from 'virtual:code'
 import type { JSX } from 'preact'
+import { isLeading, type News, nameOf } from '../../engine/recording.ts'
 import { mistakes } from '../../lessons/mistakes.ts'
+import { isChanged } from '../../lessons/plan.ts'
 import { situations } from '../../lessons/situations.ts'
-import { index, isOver, isReal, moment, moments, stopAt, time } from './player.ts'
+import { canAct, index, isReal, moment, moments, stopAt, time } from './player.ts'
 import {
-  abandonedRun,
+  earlierHistories,
+  laterHistories,
   mistake,
   openSituation,
   restartWith,
-  restartWithMistake,
-  restoreAbandonedRun,
+  restoreHistory,
   run,
   situation,
   step,
 } from './simulation.ts'
+import { protocolNames } from './terms.ts'
 
 /** Shows the situation's question, or the rule that the run deliberately breaks. */
 export function Introduction(): JSX.Element | null {
@@ -28,7 +31,11 @@ export function Introduction(): JSX.Element | null {
           The rule: {wrong.rule} <span class="section">§{wrong.section}</span>
         </p>
         {isMistaken && <CodeChange id={wrong.id} />}
-        <button type="button" class="quiet" onClick={() => restartWithMistake(!isMistaken)}>
+        <button
+          type="button"
+          class="quiet"
+          onClick={() => restartWith({ isMistaken: !isMistaken })}
+        >
           {isMistaken ? 'Play the same with the right rule' : 'Break the rule again'}
         </button>
       </section>
@@ -44,6 +51,7 @@ export function Introduction(): JSX.Element | null {
       {question !== '' && (
         <details key={title}>
           <summary>{question}</summary>
+          {run.value.actions.length > 0 && <p>Without your actions, the answer is:</p>}
           <p>{answer}</p>
           {command !== undefined && (
             <p>
@@ -111,28 +119,43 @@ function CodeChange({ id }: { readonly id: string }): JSX.Element {
   )
 }
 
-/** Shows which guarantee was broken and why, or the next steps when a situation ends. */
+/** Shows why a run cannot continue: a guarantee is broken, or the recording is full. */
 export function Outcome(): JSX.Element | null {
   const { breach } = moment.value
-  const wrong = mistake.value
-  if (breach === null && isOver.value && index.value === moments.value.length - 1) {
-    return <p class="card">The recording is full. Go back in time, or begin again.</p>
+  if (breach === null) {
+    if (canAct.value) return null
+    return <p class="card full">The recording is full. Go back in time, or begin again.</p>
   }
-  if (breach === null)
-    return time.value === stopAt.value && step.value === null ? <ScriptEnd /> : null
+  // The lesson of a mistake tells the events of its script, which a changed run may not have.
+  const lesson = run.value.isMistaken && !isChanged(run.value) ? mistake.value?.lesson : undefined
   return (
     <section class="card breach" role="alert">
       <h3>{breach.guarantee} is broken</h3>
       <p>{breach.text}</p>
-      {wrong !== null && <p>{wrong.lesson}</p>}
+      {lesson !== undefined && <p>{lesson}</p>}
     </section>
   )
 }
 
-function ScriptEnd(): JSX.Element {
-  const next = situations[situations.findIndex(({ id }) => id === run.value.situation) + 1]
+/** Repeats the story's first line about a guarantee that ALPO has broken. Its run continues. */
+export function BreachOfAlpo(): JSX.Element | null {
+  if (!moment.value.servers[0]?.id.startsWith('alpo/')) return null
+  const isBreach = ({ label }: News): boolean => label === 'broken'
+  const first = moments.value.find(({ news }, at) => at <= index.value && news.some(isBreach))
+  const text = first?.news.find(isBreach)?.text
+  if (text === undefined) return null
+  return <p class="problem">{`${protocolNames.alpo}: ${text.split(':', 1)[0]}.`}</p>
+}
+
+/** Shows the next steps when the script of a situation has ended. */
+export function ScriptEnd(): JSX.Element | null {
+  if (time.value !== stopAt.value || step.value !== null || !canAct.value) return null
+  const at = situations.findIndex(({ id }) => id === run.value.situation)
+  const next = at < 0 ? undefined : situations[at + 1]
   return (
     <section class="card end">
+      {mistake.value !== null && <p>No guarantee is broken.</p>}
+      {situation.value?.awaitsLeader === true && <p>{describeTimeWithoutLeader()}</p>}
       <p>The situation ends here. Play on, and the cluster continues by itself.</p>
       {next !== undefined && (
         <button type="button" class="quiet" onClick={() => openSituation(next.id)}>
@@ -143,17 +166,35 @@ function ScriptEnd(): JSX.Element {
   )
 }
 
-/** A button that restores the run as it was before the user acted in the past. */
-export function RestoreRunButton(): JSX.Element | null {
-  if (abandonedRun.value === null || isReal.value) return null
+function describeTimeWithoutLeader(): string {
+  const shown = moments.value.slice(0, index.value + 1)
+  const lost = shown.find(({ servers }) => !servers.some(isLeading))?.time ?? 0
+  const found = shown.find((one) => one.time > lost && one.servers.some(isLeading))
+  const leader = found?.servers.find(isLeading)
+  const duration = `${Math.round((found?.time ?? time.value) - lost)} ms`
+  if (leader === undefined) return `After ${duration}, there is still no leader.`
+  return `${nameOf(leader.id)} was elected after ${duration} without a leader.`
+}
+
+/** The buttons that return to a run which the user has replaced. */
+export function HistoryButtons(): JSX.Element | null {
+  const [hasEarlier, hasLater] = [
+    earlierHistories.value.length > 0,
+    laterHistories.value.length > 0,
+  ]
+  if (isReal.value || !(hasEarlier || hasLater)) return null
   return (
-    <button
-      type="button"
-      class="branch"
-      onClick={restoreAbandonedRun}
-      onPointerDown={(event) => event.stopPropagation()}
-    >
-      ↶ Restore the earlier history
-    </button>
+    <div class="histories">
+      {hasEarlier && (
+        <button type="button" class="branch" onClick={() => restoreHistory(earlierHistories)}>
+          ↶ Restore the earlier history
+        </button>
+      )}
+      {hasLater && (
+        <button type="button" class="later" onClick={() => restoreHistory(laterHistories)}>
+          Restore the later one ↷
+        </button>
+      )}
+    </div>
   )
 }

@@ -5,6 +5,7 @@ import { useEffect, useRef } from 'preact/hooks'
 import {
   clustersOf,
   type EntryView,
+  isLeading,
   isMajority,
   type Moment,
   nameOf,
@@ -186,7 +187,7 @@ function ReplicaCounts({
   readonly servers: Moment['servers']
   readonly indexes: readonly number[]
 }): JSX.Element | null {
-  const leaders = servers.filter(({ role, status }) => role === 'leader' && status === 'running')
+  const leaders = servers.filter(isLeading)
   const leader = leaders.sort((a, b) => b.currentTerm - a.currentTerm)[0]
   if (leader === undefined) return null
   const copiesOf = (index: number): number | null => {

@@ -63,7 +63,7 @@ export const speed: Signal<number> = signal(1 / 50)
 /** The time at which playback stops, because the script ends there. */
 export const stopAt: Signal<number> = signal(0)
 export const isOver: Signal<boolean> = signal(false)
-/** True while the source computes the effects of an action. Playback waits for that. */
+/** True while the source opens a run, or carries out an action. Playback waits for that. */
 export const isAwaitingAction: Signal<boolean> = signal(false)
 /** Whether the page is in the live view of real servers. */
 export const isLiveView: Signal<boolean> = signal(false)
@@ -72,6 +72,11 @@ export const moment: ReadonlySignal<Moment> = computed(() => {
   return moments.value[Math.min(index.value, moments.value.length - 1)] as Moment
 })
 export const end: ReadonlySignal<number> = computed(() => (moments.value.at(-1) as Moment).time)
+
+/** Whether an action is possible at the time shown. It is not at the end of a finished run. */
+export const canAct: ReadonlySignal<boolean> = computed(() => {
+  return !isOver.value || index.value < moments.value.length - 1
+})
 
 /** The messages to draw. */
 export const shownFlights: ReadonlySignal<readonly number[]> = computed(() => {
@@ -92,11 +97,15 @@ const source: Signal<Source | null> = signal(null)
 export const isReal: ReadonlySignal<boolean> = computed(() => source.value?.isReal === true)
 let isExtending = false
 
+/** Changes the source. The recording of the previous source is discarded. */
 export function setSource(next: Source): void {
   const before = source.peek()
   if (before === next) return
-  source.value = next
   before?.leave()
+  batch(() => {
+    source.value = next
+    clear()
+  })
 }
 
 /** Begins an empty recording. */
@@ -186,7 +195,7 @@ export function skipToHeadline(direction: 1 | -1): void {
 export function play(): void {
   if (isPlaying.value) return
   // At the end of a finished run, start again from the beginning.
-  if (isOver.value && index.value === moments.value.length - 1) goTo(0)
+  if (!canAct.value) goTo(0)
   isPlaying.value = true
   let before = performance.now()
   const frame = (at: number): void => {

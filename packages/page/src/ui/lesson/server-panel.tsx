@@ -1,8 +1,8 @@
 /** Shows the selected server's state, named as in Figure 3.1, and buttons that act on it. */
 import type { ComponentChildren, JSX } from 'preact'
-import { bareId, nameOf, protocolOf, type ServerView } from '../../engine/recording.ts'
+import { bareId, isLeading, nameOf, protocolOf, type ServerView } from '../../engine/recording.ts'
 import { supportsCommand } from './cluster.ts'
-import { act, isReal, moment, selected } from './player.ts'
+import { act, canAct, isReal, moment, selected } from './player.ts'
 import { protocolNames } from './terms.ts'
 
 /** The selected server; by default the latest leader or candidate. */
@@ -79,14 +79,17 @@ function Field({ name, value, isWide = false }: FieldProps): JSX.Element {
 }
 
 /** Formats the state machine's variables, which applied commands such as `x=4` have set. */
-function stateOf({ log, lastApplied }: ServerView): string {
+function stateOf({ log, lastApplied, baseIndex }: ServerView): string {
   const values = new Map<string, string>()
   for (const { index, kind, text } of log) {
     if (index > lastApplied || kind !== 'command' || text === '') continue
-    const [name = '', value] = text.split('=', 2)
-    values.set(name, value === undefined ? name : `${name}=${value}`)
+    const [name = ''] = text.split('=', 1)
+    values.set(name, text)
   }
-  return [...values.values()].join(' ') || 'empty'
+  const shown = [...values.values()].join(' · ')
+  // The page has only the last entries of a long log, and none of a snapshot.
+  if (baseIndex > 0) return `${shown} (without entries 1 to ${baseIndex})`.trim()
+  return shown || 'empty'
 }
 
 function Actions({ server }: { readonly server: ServerView }): JSX.Element {
@@ -106,7 +109,7 @@ function Actions({ server }: { readonly server: ServerView }): JSX.Element {
       </div>
     )
   }
-  const leader = servers.find((one) => one.role === 'leader' && one.status === 'running')
+  const leader = servers.filter(isLeading).sort((a, b) => b.currentTerm - a.currentTerm)[0]
   const mayLead = role !== 'leader' && (isPair || status !== 'paused')
   return (
     <div class="actions">
@@ -169,7 +172,12 @@ function ActButton({ text, isDestructive = false, children }: ActButtonProps): J
     act(text)
   }
   return (
-    <button type="button" class={isDestructive ? 'bad' : ''} onClick={actHere}>
+    <button
+      type="button"
+      class={isDestructive ? 'bad' : ''}
+      disabled={!canAct.value}
+      onClick={actHere}
+    >
       {children}
     </button>
   )

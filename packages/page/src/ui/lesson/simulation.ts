@@ -1,41 +1,28 @@
 /** The simulated cluster, which produces the recording, and what the user does to it. */
 import { batch, computed, type ReadonlySignal, type Signal, signal } from '@preact/signals'
-import type { Action, Plan } from '../../engine/session.ts'
+import { chapterOf } from '../../engine/recording.ts'
 import type { Problem, Progress, Request } from '../../engine/worker.ts'
 import { type Mistake, mistakes } from '../../lessons/mistakes.ts'
+import { mistakeOf, plainRun, planOf, type Run } from '../../lessons/plan.ts'
 import { firstSituation, type Situation, situations } from '../../lessons/situations.ts'
 import * as player from './player.ts'
 
-/** What the page shows: a situation or a mistake, and the actions of the user. */
-export interface Run {
-  readonly situation: string
-  readonly seed: number
-  /** False to run the script of a deliberate bug with the correct code. */
-  readonly isMistaken: boolean
-  /** The bounds of the election timeouts, such as `150-300`; null for those of the script. */
-  readonly timeouts: string | null
-  readonly actions: readonly Action[]
-}
-
-/** A run that the user has abandoned by acting in the past, kept so that it can be restored. */
-interface AbandonedRun {
+/** A run that the user has left, and the time at which it is shown when it is restored. */
+interface History {
   readonly run: Run
-  readonly time: number
+  readonly time: number | null
 }
-
-export const firstSeed = 42
 
 /** The latest time that a URL may ask for. Simulating more would take too long. */
 export const linkTimeMaxMs = 600_000
 
-export const run: Signal<Run> = signal({
-  situation: firstSituation.id,
-  seed: firstSeed,
-  isMistaken: true,
-  timeouts: null,
-  actions: [],
-})
-export const abandonedRun: Signal<AbandonedRun | null> = signal(null)
+export const run: Signal<Run> = signal(plainRun(firstSituation.id))
+/** The runs that an action or another choice has replaced, the latest one last. */
+export const earlierHistories: Signal<readonly History[]> = signal([])
+/** The runs that were replaced by restoring an earlier one. */
+export const laterHistories: Signal<readonly History[]> = signal([])
+/** How many runs have been opened. */
+export const openedRuns: Signal<number> = signal(0)
 /** Why a link or an action was not understood; null if there was no problem. */
 export const problem: Signal<string | null> = signal(null)
 
@@ -58,9 +45,7 @@ export function isKnownSituation(wanted: string): boolean {
 export const situation: ReadonlySignal<Situation | null> = computed(() => {
   return situationNamed(run.value.situation)
 })
-export const mistake: ReadonlySignal<Mistake | null> = computed(
-  () => mistakes.find(({ id }) => id === run.value.situation) ?? null,
-)
+export const mistake: ReadonlySignal<Mistake | null> = computed(() => mistakeOf(run.value))
 
 /** The index of the current step of the first lesson; null outside that lesson. */
 export const step: ReadonlySignal<number | null> = computed(() => {
@@ -74,6 +59,10 @@ const worker = new Worker(new URL('../../engine/worker.ts', import.meta.url), { 
 let pendingStartTime: number | null = null
 /** The number of `open` requests that the worker has not answered yet. */
 let pendingOpens = 0
+/** The run before the latest action, and whether its story continued after that time. */
+let beforeAction: (History & { readonly hasFuture: boolean }) | null = null
+/** Actions that wait for the worker's response to an earlier action, or to `open`. */
+const waitingActions: string[] = []
 
 function send(request: Request): void {
   worker.postMessage(request)
@@ -85,7 +74,8 @@ worker.onmessage = ({ data }: MessageEvent<Progress | Problem>): void => {
   if (pendingOpens > 0 || player.isReal.value) return
   if (data.to !== 'extend') player.isAwaitingAction.value = false
   if ('problem' in data) {
-    if (data.to === 'open') openSituation(firstSituation.id)
+    if (data.to === 'open') show(plainRun(firstSituation.id), null)
+    waitingActions.length = 0
     problem.value = data.problem
     return
   }
@@ -93,33 +83,31 @@ worker.onmessage = ({ data }: MessageEvent<Progress | Problem>): void => {
     player.isOver.value = data.isOver
     player.record(data.from, data.moments, data.flights)
     if (data.to === 'open') onRunOpened(data.scriptEnd)
-    if (data.to === 'act') {
-      run.value = { ...run.value, actions: data.plan.actions }
-      player.stopAt.value = Number.POSITIVE_INFINITY
-      player.goTo(data.moments.at(-1)?.time ?? player.time.value)
-    }
+    if (data.to === 'act') onActionDone(data)
   })
+  if (data.to !== 'extend') for (const text of waitingActions.splice(0)) act(text)
 }
 
 function onRunOpened(scriptEnd: number): void {
   // Each step of the lesson is the last chapter of its script. Playback waits at that chapter.
   const all = player.moments.value
-  const chapter = all.findLastIndex(({ news }) => news[0]?.weight === 'chapter')
+  const chapter = all.findLastIndex((moment) => chapterOf(moment) !== null)
   stepStart.value = step.value === null ? null : (all[chapter - 1]?.time ?? 0)
-  const at = pendingStartTime ?? timeAfterLastAction(scriptEnd) ?? stepStart.value
-  player.stopAt.value = scriptEnd > 0 ? scriptEnd : Number.POSITIVE_INFINITY
+  // After a reload, the lesson resumes where the reader has acted last.
+  const resumed = step.value === null ? null : timeAfterLastAction()
+  const at = pendingStartTime ?? resumed ?? stepStart.value
+  const isScripted = scriptEnd > 0 && run.value.actions.length === 0
+  player.stopAt.value = isScripted ? scriptEnd : Number.POSITIVE_INFINITY
   player.goTo(at ?? 0)
   player.selected.value = null
+  openedRuns.value += 1
   if (at === null && !prefersReducedMotion()) player.play()
 }
 
-/**
- * Returns the time at which the lesson resumes after a reload: just after the reader's last action,
- * but not before the script ends. Null if there is no action, or outside the lesson.
- */
-function timeAfterLastAction(scriptEnd: number): number | null {
+/** Returns a time at which the user's last action has happened; null if there is no action. */
+function timeAfterLastAction(): number | null {
   const last = run.value.actions.findLast(({ time }) => time >= 0 && time <= linkTimeMaxMs)
-  return step.value === null || last === undefined ? null : Math.max(last.time, scriptEnd) + 0.002
+  return last === undefined ? null : last.time + 0.002
 }
 
 /** Whether the viewer has asked for reduced motion. */
@@ -134,80 +122,77 @@ const source: player.Source = {
   leave: () => {},
 }
 
-/** Shows a run from its beginning, or at a time. */
+/** Shows a run from its beginning, or at a time. The user's actions so far can be restored. */
 export function open(next: Run, at: number | null = null): void {
-  abandonedRun.value = null
-  problem.value = null
-  player.pause()
-  player.setSource(source)
-  stepStart.value = null
-  run.value = next
+  if (JSON.stringify(next) !== JSON.stringify(run.value)) keepActionsIn(earlierHistories)
+  show(next, at)
+}
+
+function keepActionsIn(histories: Signal<readonly History[]>): void {
+  if (run.value.actions.length === 0) return
+  const time = player.isReal.value ? null : pendingOpens > 0 ? pendingStartTime : player.time.value
+  histories.value = [...histories.value, { run: run.value, time }]
+}
+
+function show(next: Run, at: number | null): void {
+  batch(() => {
+    problem.value = null
+    player.pause()
+    player.setSource(source)
+    stepStart.value = null
+    run.value = next
+    player.isAwaitingAction.value = true
+  })
   pendingStartTime = at
   pendingOpens += 1
+  waitingActions.length = 0
   player.flights.clear()
-  send({ kind: 'open', plan: planOf(next), until: at ?? timeAfterLastAction(0) ?? 0 })
+  // The recording includes all actions, also those after the time that is shown.
+  const until = Math.max(at ?? 0, timeAfterLastAction() ?? 0)
+  send({ kind: 'open', plan: planOf(next, [...situations, ...scenarios.value]), until })
 }
 
 export function openSituation(id: string): void {
-  open({ situation: id, seed: firstSeed, isMistaken: true, timeouts: null, actions: [] })
+  open(plainRun(id))
 }
 
-/** Restarts the run with another seed or other election timeouts. */
-export function restartWith(change: Partial<Pick<Run, 'seed' | 'timeouts'>>): void {
+/** Restarts the run with another seed, other election timeouts, or the other version of a rule. */
+export function restartWith(change: Partial<Pick<Run, 'seed' | 'timeouts' | 'isMistaken'>>): void {
   open({ ...run.value, actions: [], ...change })
 }
 
-function planOf({ situation: id, seed, isMistaken, timeouts, actions }: Run): Plan {
-  const wrong = mistakes.find((one) => one.id === id)
-  const script = withTimeouts((wrong ?? situationNamed(id) ?? firstSituation).script, timeouts)
-  return { script, seed, mistake: wrong !== undefined && isMistaken ? wrong.id : null, actions }
-}
-
-/** Replaces the election timeouts of a script. Heartbeats remain more frequent. */
-function withTimeouts(script: string, timeouts: string | null): string {
-  const [, min, max] = /^(\d+)-(\d+)$/.exec(timeouts ?? '') ?? []
-  if (min === undefined) return script
-  const heartbeat = Math.min(50, Math.ceil(Number(min) / 3))
-  const options = `electionTimeoutMinMs=${min} electionTimeoutMaxMs=${max}`
-  return script
-    .replace(/^options election.*\n/m, '')
-    .replace(/\n/, `\noptions ${options} heartbeatIntervalMs=${heartbeat}\n`)
-}
-
-/** In longer runs, a live action is delayed to the end of the recording, to avoid a replay. */
-const replayedEventsMax = 5000
-
 function act(text: string): void {
-  const { time, end, index, moments, speed, isOver } = player
-  if (isOver.value && index.value >= moments.value.length - 1) return
-  // The view counts as live if it is at most one real second behind the end of the recording.
-  const isLive = end.value - time.value < 1000 * speed.value && !isScripted()
-  // Never delay `drop #n`: later, n would refer to another of the messages in flight.
-  const canWait = isLive && index.value > replayedEventsMax && !text.includes(' #')
-  const at = canWait ? end.value : time.value
-  if (!isLive && wouldDiscardHeadline(at)) abandonedRun.value = { run: run.value, time: at }
-  player.isAwaitingAction.value = true
-  send({ kind: 'act', action: { time: Math.round(at * 1000) / 1000, text } })
+  // The time of an action is known only when the one before it is on the screen.
+  if (player.isAwaitingAction.value) waitingActions.push(text)
+  else if (player.canAct.value) {
+    player.isAwaitingAction.value = true
+    const time = Math.round(player.time.value * 1000) / 1000
+    beforeAction = { run: run.value, time, hasFuture: hasHeadlineAfter(player.index.value) }
+    send({ kind: 'act', action: { time, text } })
+  }
 }
 
-function isScripted(): boolean {
-  return Number.isFinite(player.stopAt.value) && player.time.value < player.stopAt.value
-}
-
-/** Whether an action at this time would discard an event that has a headline in the story. */
-function wouldDiscardHeadline(at: number): boolean {
-  const next = player.indexAt(at) + 1
-  return player.moments.value.slice(next).some(({ news }) => {
-    return news.some(({ weight }) => weight === 'headline')
+function hasHeadlineAfter(index: number): boolean {
+  return player.moments.value.slice(index + 1).some(({ news }) => {
+    return news.some(({ weight }) => weight === 'headline' || weight === 'chapter')
   })
 }
 
-export function restoreAbandonedRun(): void {
-  const left = abandonedRun.value
-  if (left !== null) open(left.run, left.time)
+function onActionDone({ plan: { actions }, moments }: Progress): void {
+  const hasDiscardedActions = actions.length <= run.value.actions.length
+  if (beforeAction !== null && (hasDiscardedActions || beforeAction.hasFuture)) {
+    earlierHistories.value = [...earlierHistories.value, beforeAction]
+  }
+  run.value = { ...run.value, actions }
+  player.stopAt.value = Number.POSITIVE_INFINITY
+  player.goTo(moments.at(-1)?.time ?? player.time.value)
 }
 
-/** Restarts the run with the deliberate bug, or with the correct rule. */
-export function restartWithMistake(isMistaken: boolean): void {
-  open({ ...run.value, isMistaken, actions: [] })
+/** Restores the last of these histories. The other list keeps the run that is shown now. */
+export function restoreHistory(from: Signal<readonly History[]>): void {
+  const last = from.value.at(-1)
+  if (last === undefined) return
+  from.value = from.value.slice(0, -1)
+  keepActionsIn(from === earlierHistories ? laterHistories : earlierHistories)
+  show(last.run, last.time)
 }

@@ -22,6 +22,7 @@ import {
 } from '../../engine/recording.ts'
 import * as player from './player.ts'
 import { act, flights, isPlaying, isReal, moment, selected, time } from './player.ts'
+import { isSmallScreen } from './screen.ts'
 import { highlighted } from './story.tsx'
 import { protocolNames, termColor } from './terms.ts'
 
@@ -55,13 +56,6 @@ interface Ring {
   readonly twoClusterHeight: number
 }
 
-/** A narrow screen has a flatter ring, so that the servers need not shrink. See style.css. */
-const narrowScreenQuery = matchMedia('(max-width: 900px)')
-const isNarrow: Signal<boolean> = signal(narrowScreenQuery.matches)
-narrowScreenQuery.addEventListener('change', () => {
-  isNarrow.value = narrowScreenQuery.matches
-})
-
 const ids: ReadonlySignal<string> = computed(() => {
   return moment.value.servers.map(({ id }) => id).join(' ')
 })
@@ -71,8 +65,9 @@ const ring: ReadonlySignal<Ring> = computed(() => {
   const all = ids.value.split(' ').map((id) => ({ id }))
   const clusters = clustersOf(all).map((cluster) => cluster.map(({ id }) => id))
   const isPair = clusters.length === 2
-  const isFlat = isNarrow.value && clusters.every(({ length }) => length <= 3)
-  const flatness = isFlat ? 0.36 : isNarrow.value && all.length <= 5 ? 0.75 : 1
+  // A small screen has a flatter ring, so that the servers need not shrink.
+  const isFlat = isSmallScreen.value && clusters.every(({ length }) => length <= 3)
+  const flatness = isFlat ? 0.36 : isSmallScreen.value && all.length <= 5 ? 0.75 : 1
   const twoClusterHeight = isFlat ? 450 : 640
   const places = clusters.flatMap((cluster, nth) => {
     const middle = isPair ? twoClusterHeight * (0.25 + nth / 2) + 16 : center.y
@@ -91,16 +86,17 @@ const ring: ReadonlySignal<Ring> = computed(() => {
 export function Stage(): JSX.Element {
   const { servers, cut } = moment.value
   const { places, radius, clusters, twoClusterHeight } = ring.value
+  const isEditable = !isReal.value && player.canAct.value
   const heights = [...places.values()].map(({ y }) => y)
   const top = Math.min(...heights) - marginY
   const height = clusters.length === 2 ? twoClusterHeight : Math.max(...heights) + marginY - top
   return (
     <svg
-      class="stage"
+      class={isEditable ? 'stage editable' : 'stage'}
       viewBox={`0 ${clusters.length === 2 ? 0 : top} ${width} ${height}`}
       role="group"
       aria-label="Cluster"
-      {...(isReal.value ? {} : pointerHandlers)}
+      {...(isEditable ? pointerHandlers : {})}
     >
       {clusters.map((cluster, nth) => (
         <g key={cluster[0]}>
@@ -308,7 +304,7 @@ function Server({ server, at, radius, isDeposed }: ServerProps): JSX.Element {
   const color = status === 'running' ? termColor(currentTerm) : 'var(--faint)'
   const name = nameOf(id)
   const words = `${name} term ${currentTerm} ${caption || 'follower'}`
-  const termSize = (radius > 30 ? 11.5 : 9.5) * (isNarrow.value ? 1.25 : 1)
+  const termSize = (radius > 30 ? 11.5 : 9.5) * (isSmallScreen.value ? 1.25 : 1)
   const select = (): void => {
     selected.value = id
   }

@@ -4,7 +4,8 @@ import { computed, effect, type ReadonlySignal, type Signal, signal } from '@pre
 import type { ComponentChildren, JSX } from 'preact'
 import { type News, namesOf } from '../../engine/recording.ts'
 import { rules } from '../../lessons/rules.ts'
-import { goTo, index, isPlaying, moment, moments, pause } from './player.ts'
+import { goTo, index, isPlaying, isReal, moment, moments, pause } from './player.ts'
+import { mistake, run } from './simulation.ts'
 import { formatClusterTime, protocolNames, termColor } from './terms.ts'
 
 /** A sentence of the story. If several servers do the same thing, one item covers them all. */
@@ -109,10 +110,22 @@ export function Story({ before, after }: StoryProps): JSX.Element {
   )
 }
 
+/** A chapter's heading. Until the chapter has ended, it is marked as an announcement. */
+function Heading({ item: { news } }: { readonly item: Item }): JSX.Element {
+  const { chapter } = moment.value
+  const isOpen = chapter === news.text && moments.value[index.value + 1]?.chapter === chapter
+  return (
+    <li class="chapter">
+      {isOpen && <small>Coming up: </small>}
+      {news.text}
+    </li>
+  )
+}
+
 function Sentence({ item }: { readonly item: Item }): JSX.Element {
   const { news, at } = item
   const { weight, term, rule, protocol } = news
-  if (weight === 'chapter') return <li class="chapter">{news.text}</li>
+  if (weight === 'chapter') return <Heading item={item} />
   const isNow = explainedItem.value?.at === at && explainedItem.value.news === news
   const show = (): void => {
     goTo(moments.value[at]?.time ?? 0)
@@ -144,10 +157,14 @@ function RuleExplanation(): JSX.Element | null {
   const id = item?.news.rule ?? null
   const rule = id === null ? undefined : rules[id]
   if (item === null || id === null || rule === undefined) return null
+  const isMistaken = !isReal.value && mistake.value !== null && run.value.isMistaken
   return (
     <section class="card why">
       <h3>{rule.title}</h3>
-      <p>{rule.text}</p>
+      <p>
+        {isMistaken && 'With the right rules: '}
+        {rule.text}
+      </p>
       {item.news.why !== '' && <p>{item.news.why}</p>}
       <button
         type="button"

@@ -2,14 +2,21 @@
 import { computed, type ReadonlySignal, type Signal, signal } from '@preact/signals'
 import type { ComponentChildren, JSX, TargetedPointerEvent } from 'preact'
 import { useEffect, useRef } from 'preact/hooks'
-import { bareId, clustersOf, type Moment, protocolOf } from '../../engine/recording.ts'
+import {
+  bareId,
+  clustersOf,
+  isLeading,
+  type Moment,
+  namesOf,
+  protocolOf,
+} from '../../engine/recording.ts'
 import { hasCluster } from '../shared/server.ts'
 import { supportsCommand } from './cluster.ts'
 import * as player from './player.ts'
 import { formatClusterTime, termColor } from './terms.ts'
 
 interface TimelineProps {
-  /** `children` is drawn on the time axis, and `after` is placed after the axis. */
+  /** `children` is placed below the time axis, and `after` beside it. */
   readonly children: ComponentChildren
   readonly after: ComponentChildren
 }
@@ -18,11 +25,12 @@ export function Timeline({ children, after }: TimelineProps): JSX.Element {
   return (
     <footer>
       <PlaybackButtons />
-      <TimeAxis>{children}</TimeAxis>
+      <TimeAxis />
       <div class="after">
         {after}
         {(!player.isReal.value || supportsCommand('propose')) && <CommandForm />}
       </div>
+      {children}
     </footer>
   )
 }
@@ -127,7 +135,7 @@ function marksWithRoomForLabel(all: readonly Mark[], scale: number): Set<Mark> {
   return shown
 }
 
-function TimeAxis({ children }: { readonly children: ComponentChildren }): JSX.Element {
+function TimeAxis(): JSX.Element {
   const box = useRef<HTMLDivElement>(null)
   useEffect(() => {
     const observer = new ResizeObserver(([entry]) => {
@@ -167,7 +175,6 @@ function TimeAxis({ children }: { readonly children: ComponentChildren }): JSX.E
         <Marks scale={scale} />
         <Playhead scale={scale} />
       </svg>
-      {children}
     </div>
   )
 }
@@ -208,27 +215,32 @@ function Playhead({ scale }: { readonly scale: number }): JSX.Element {
 /** The text in the command input. The demo's servers accept only letters, digits, - and _. */
 const command: Signal<string> = signal(hasCluster ? 'hello-1' : 'x=5')
 
-/** The latest leader of each cluster. */
-function latestLeaders(): string[] {
+/** The server of each cluster that gets a command: the selected leader, or else the latest one. */
+function receivers(): string[] {
+  // Real servers choose the receiver themselves.
+  const selected = player.isReal.value ? '' : bareId(player.selected.value ?? '')
   return clustersOf(player.moment.value.servers).flatMap((servers) => {
-    const leaders = servers.filter((one) => one.role === 'leader' && one.status === 'running')
-    return leaders.sort((a, b) => b.currentTerm - a.currentTerm)[0]?.id ?? []
+    const leaders = servers.filter(isLeading).sort((a, b) => b.currentTerm - a.currentTerm)
+    return (leaders.find(({ id }) => bareId(id) === selected) ?? leaders[0])?.id ?? []
   })
 }
 
-/** Sends a command to the latest leader. */
+/** Sends a command to a leader. If several servers lead, its button names the receiver. */
 function CommandForm(): JSX.Element {
-  const leaders = latestLeaders()
+  const leaders = receivers()
+  const hasChoice =
+    !player.isReal.value && player.moment.value.servers.filter(isLeading).length > leaders.length
   return (
     <form
       class="send"
       onSubmit={(event) => {
         event.preventDefault()
-        const text = command.value.replace(/[\\"]/g, '').trim()
+        const text = command.value.trim()
         if (leaders.length === 0 || text === '') return
+        const escaped = text.replace(/[\\"]/g, '\\$&')
         const commands = leaders.map((id) => {
           const protocol = protocolOf(id)
-          return `${protocol === null ? '' : `on ${protocol} `}propose ${bareId(id)} "${text}"`
+          return `${protocol === null ? '' : `on ${protocol} `}propose ${bareId(id)} "${escaped}"`
         })
         const next = nextCommand(text)
         command.value = next
@@ -246,8 +258,8 @@ function CommandForm(): JSX.Element {
           command.value = event.currentTarget.value
         }}
       />
-      <button type="submit" disabled={leaders.length === 0}>
-        Send
+      <button type="submit" disabled={leaders.length === 0 || !player.canAct.value}>
+        {hasChoice ? `Send to ${namesOf([...new Set(leaders.map(bareId))])}` : 'Send'}
       </button>
     </form>
   )
