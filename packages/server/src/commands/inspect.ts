@@ -26,6 +26,7 @@ import { wholeNumber } from '../cli/arguments.ts'
 import { complain, systemReason } from '../cli/errors.ts'
 import { printLines } from '../cli/output.ts'
 import { exitOnOutputError } from '../cli/signals.ts'
+import { isBackupFile } from './backup-file.ts'
 import { checkFiles, problemsOfFiles, problemWeights } from './recovery-files.ts'
 
 interface InspectFlags {
@@ -287,7 +288,12 @@ export async function inspect(path: string, inUse: InUsePolicy): Promise<Inspect
 
 function requireDirectory(path: string): void {
   try {
-    if (!statSync(path).isDirectory()) throw new Error('it is not a directory')
+    const stats = statSync(path)
+    if (stats.isFile() && isBackupFile(path)) {
+      const remedy = 'use kontiki restore to make a data directory from it'
+      throw new Error(`it is a backup, not a data directory; ${remedy}`)
+    }
+    if (!stats.isDirectory()) throw new Error('it is not a directory')
   } catch (error) {
     throw new Error(`cannot read ${path}: ${systemReason(error)}`)
   }

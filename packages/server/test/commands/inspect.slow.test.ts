@@ -147,9 +147,14 @@ describe('inspect', () => {
   test('refuses unreadable directories in one line', async () => {
     await make('a', '1:noop')
     writeFileSync(join(workplace.folder, 'file'), '')
+    writeFileSync(join(workplace.folder, 'backup'), '{"format":"kontiki backup 1"}\n')
     const refusals: [readonly string[], RegExp][] = [
       [['none'], /^kontiki inspect: cannot read none: ENOENT: no such file or directory\n$/],
       [['file'], /^kontiki inspect: cannot read file: it is not a directory\n$/],
+      [
+        ['backup'],
+        /^kontiki inspect: cannot read backup: it is a backup, .* kontiki restore .*\n$/,
+      ],
     ]
     for (const [args, complaint] of refusals) {
       const { status, stdout, stderr } = await workplace.run(['inspect', ...args])
