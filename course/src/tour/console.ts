@@ -32,7 +32,7 @@ export class TourConsole {
       words: ['kill', 'start'],
       perform,
       console: (name, request, response) => {
-        return this.#forward(name, request, response).catch(() => response.destroy())
+        return this.#forward(name, request, response).catch(() => response.writeHead(502).end())
       },
       reorderWindowMs,
     })
@@ -61,11 +61,14 @@ export class TourConsole {
       if (answer === null) break
       const bytes = Buffer.from(await answer.arrayBuffer())
       const type = answer.headers.get('content-type') ?? 'text/plain'
+      const failure = answer.headers.get('kontiki-failure')
+      if (failure !== null) response.setHeader('kontiki-failure', failure)
       response.writeHead(answer.status, { 'content-type': type }).end(bytes)
       return
     }
-    // The page then keeps its data, and marks it as old.
-    response.destroy()
+    // The page then keeps its data, and marks it as old. After a closed connection, the browser
+    // would repeat the request, and another instance would perform an action again.
+    response.writeHead(502).end()
   }
 }
 

@@ -165,7 +165,7 @@ test('a key is added once, and the console asks before its JSON becomes a text',
   await page.click('dialog .destructive >> text=Save a value that is not JSON')
   await page.waitForSelector('pre.value >> text=light')
   await add()
-  await page.waitForSelector('dialog >> text=The key exists already')
+  await page.waitForSelector('.outcome.refused >> text=The key exists already')
   expect(await cluster.store.get('config/theme')).toMatchObject({ value: 'light', version: 2 })
 })
 
@@ -209,7 +209,7 @@ test('elections, leases and tasks are listed, also on a phone', async () => {
   }
 })
 
-test('failed jobs appear as text, also on a phone, and are retried and cancelled', async () => {
+test('failed jobs appear as text, also on a phone, and are retried and deleted', async () => {
   const store = cluster.connect()
   onTestFinished(() => store.close())
   const text = `<img src=x onerror="document.title=1">\u202e\u001b${'x'.repeat(200)}`
@@ -232,11 +232,11 @@ test('failed jobs appear as text, also on a phone, and are retried and cancelled
   await press(page, 'Retry the job')
   await page.waitForSelector('[data-title=Done]:text-is("1")')
   await page.waitForSelector('[data-title=Error] >> nth=1', { state: 'detached' })
-  await page.click('text=Cancel…')
+  await page.click('text=Delete…')
   await press(page, 'Delete the job')
-  await page.waitForSelector('#failed', { state: 'detached' })
+  await page.waitForSelector('text=There are no failed jobs')
   expect(await queue.counts()).toEqual({ waiting: 0, running: 0, done: 1, failed: 0 })
-  expect(await audited(/audit: cancel .* job="2<img/)).not.toContain('\u202e')
+  expect(await audited(/audit: cancel .* job="1<img/)).not.toContain('\u202e')
 })
 
 test('an operator pauses a queue, retries all its jobs, resumes it and clears it', async () => {

@@ -1,8 +1,8 @@
-/** The console of a program, in a real browser: its tasks, its locks and its database. */
+/** The console of a program, in a real browser: its keys, tasks, jobs, locks and database. */
 import { hostname } from 'node:os'
 import { type ConsoleAuditEvent, serveConsole } from '@kontiki/server/internal/page/embedded.js'
 import { defineDatabase } from '@kontiki/sqlite'
-import { openStore } from 'kontiki'
+import { openStore, PermanentError } from 'kontiki'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
 import { waitFor } from '../../../../test/harness/waiting.ts'
@@ -18,9 +18,14 @@ beforeAll(async () => {
 afterAll(() => browser?.close())
 
 /** Opens a store without a port, as on a laptop, and one view of its console on a phone. */
-async function open(view: string) {
+async function open(view: string, place: { id?: string; servers?: string } = {}) {
   const db = defineDatabase({ migrations: ['CREATE TABLE "odd ""notes""" (text TEXT)'] })
-  const store = await openStore({ storage: 'memory', timeoutMs: 60_000, machines: { db } })
+  const store = await openStore({
+    ...place,
+    storage: 'memory',
+    timeoutMs: 60_000,
+    machines: { db },
+  })
   onTestFinished(() => store.close())
   const audited: ConsoleAuditEvent[] = []
   const url = await serveConsole(store, { onAudit: (event) => audited.push(event) })
@@ -94,6 +99,133 @@ test('a database is listed, and its prompt reads but does not write', async () =
   await page.waitForSelector('[role=alert] >> text=The console runs only queries')
   await page.click('.sql header button')
   await page.waitForSelector('.sql >> text=1 row')
+})
+
+test('the tables follow the schema, and tables, rows and long values have pages', async () => {
+  const { store, page } = await open('machines', { id: 'a', servers: 'a=127.0.0.1:0' })
+  const { db } = store.machines
+  await page.waitForSelector('.sql header button')
+  await db.batch(
+    Array.from({ length: 50 }, (_, at) => ({ sql: `CREATE TABLE t${10 + at} (id, text)` })),
+  )
+  for (let id = 1; id <= 40; id++) {
+    await db.run("INSERT INTO t59 VALUES (?, hex(zeroblob(15000)) || 'end')", [id])
+  }
+  await page.click('text=Next tables')
+  await page.click('.sql header >> text=t59')
+  await page.waitForSelector('text=rows 1 to 25')
+  await page.click('text=Next page')
+  await page.waitForSelector('text=rows 26 to 40')
+  await page.click('text=Show all 30,003 characters')
+  expect(await page.textContent('.result-rows .open .text')).toBe(`${'0'.repeat(30_000)}end`)
+  await page.fill('textarea', 'SHOW TABLES')
+  await page.click('.sql .main')
+  await page.waitForSelector('[role=alert] >> text=Syntax error near "SHOW"')
+  await page.click('.bar >> text=Overview')
+  await page.click('text=Backup…')
+  expect(await page.textContent('dialog')).toMatch(/the database db \(about [\d.]+ MiB\)/)
+})
+
+test('each of 71 failed jobs can be found, read completely and retried', async () => {
+  const { store, page } = await open('queues')
+  const queue = store.queue<string>('mails')
+  const message = `${'long '.repeat(300)}end`
+  function connectToMailServer(): Error {
+    return new Error('connection refused')
+  }
+  const error = new PermanentError(message, { cause: connectToMailServer() })
+  const input = `${markup}${'x'.repeat(5000)}`
+  const ids = Array.from({ length: 71 }, (_, at) => `mail-${10 + at}`)
+  for (const id of ids) await queue.add(input, { id, name: 'welcome' })
+  let isBroken = true
+  void queue.work(() => (isBroken ? Promise.reject(error) : 'sent'), { onError: () => {} })
+  await page.click('text=71 failed')
+  const listed = async (range: string): Promise<string[]> => {
+    await page.waitForSelector(`text=Jobs ${range} of 71`)
+    return page.evaluate('[...document.querySelectorAll(".jobs .name")].map((a) => a.textContent)')
+  }
+  await page.waitForSelector('.jobs .name:has-text("mail-80")')
+  const first = await listed('1 to 50')
+  await page.click('text=Next page')
+  expect([...first, ...(await listed('51 to 71'))]).toEqual(ids.toReversed())
+
+  isBroken = false
+  await page.fill('[aria-label="Id of a job"]', 'mail-42')
+  await page.keyboard.press('Enter')
+  const field = (title: string) => page.textContent(`dialog [data-title="${title}"] dd`)
+  expect(await field('Error')).toBe(`${message}: connection refused`)
+  expect(await field('Stack trace')).toMatch(/Caused by: .*\n +at connectToMailServer/)
+  expect([await field('Name'), await field('Input')]).toEqual(['welcome', JSON.stringify(input)])
+  for (const title of ['Added', 'Started', 'Failed']) {
+    expect(await field(title)).toMatch(/\d\d:\d\d:\d\d [A-Z]/)
+  }
+  await page.click('dialog >> text=Retry…')
+  await page.click('dialog .main')
+  expect(await field('Result')).toBe('"sent"')
+  expect(await page.evaluate('document.querySelector("main img")')).toBe(null)
+})
+
+test('delayed, retrying and running jobs are listed with their errors and progress', async () => {
+  const { store, page } = await open('queues')
+  const queue = store.queue('videos')
+  await queue.add('later', { id: 'tomorrow', delay: '24h' })
+  await queue.add('fail', { id: 'flaky' })
+  await queue.add('hang', { id: 'slow', name: markup })
+  const handle: Parameters<typeof queue.work>[0] = async (input, { updateProgress, signal }) => {
+    if (input === 'fail') throw new Error('the encoder is busy')
+    updateProgress({ frames: 42 })
+    await new Promise((ended) => signal.addEventListener('abort', ended))
+  }
+  void queue.work(handle, { backoff: '1h', onError: () => {} })
+  onTestFinished(async () => void (await queue.cancel('slow')))
+  const row = (...texts: string[]) =>
+    `.jobs tr${texts.map((one) => `:has-text('${one}')`).join('')}`
+  await page.click('text=Running 1')
+  await page.waitForSelector(row('slow', markup, '{"frames":42}'))
+  await page.click('text=Delayed 2')
+  await page.waitForSelector(row('tomorrow', 'delayed', 'Due'))
+  await page.click('.switch >> text=Retrying')
+  await page.waitForSelector(row('tomorrow'), { state: 'detached' })
+  await page.waitForSelector(row('flaky', 'retrying', 'the encoder is busy', 'Next attempt'))
+})
+
+test('a key shows its ttl, keeps an unsaved edit, and vanishes when it is deleted', async () => {
+  const { store, page } = await open('keys')
+  await store.put('session', 'first')
+  await store.put('session', `${'x'.repeat(70_000)}end`, { ttl: '1h' })
+  await page.click('.rows a:has-text("session"):has-text("expires in")')
+  await page.waitForSelector('.key >> text=/expires in (59|60) min/')
+  await page.click('.key >> text=Show all')
+  await page.waitForSelector('pre.value >> text=xend')
+  await page.click('text=Edit')
+  await page.fill('textarea', '"mine"')
+  await page.click('[aria-label="Close the key"]')
+  await page.fill('.prefix input', 'ses')
+  await page.click('.rows a:has-text("unsaved edit")')
+  expect(await page.inputValue('textarea')).toBe('"mine"')
+  await page.click('text=Cancel')
+  await page.click('.history >> text=version 1')
+  await page.waitForSelector('pre.value >> text=first')
+  await store.delete('session')
+  await page.waitForSelector('text=This key does not exist')
+  await store.put('session', 'again')
+  await page.waitForSelector('pre.value >> text=again')
+  await page.goto(page.url().replace(/&key=.*/, `&from=${btoa('sez')}`))
+  await page.waitForSelector('text=There are no more keys')
+})
+
+test('many findings are folded on a phone, and an election is ended by its name', async () => {
+  const { store, page } = await open('locks')
+  await store.election('scheduler').campaign({ candidate: 'web-1' })
+  for (const name of 'abcde') await store.queue(name).pause()
+  await page.waitForSelector('text=Show all 6 findings')
+  const height = 'document.querySelector(".health").offsetHeight'
+  expect(await page.evaluate(height)).toBeLessThan(220)
+  await page.click('text=Show all 6 findings')
+  await page.waitForSelector('.findings >> text=the queue "e" is paused')
+  await page.click('text=End…')
+  await page.click('dialog .main')
+  await page.waitForSelector('.report >> text=The leadership was ended')
 })
 
 test('the holder of the write lock is shown with its waiting calls', async () => {

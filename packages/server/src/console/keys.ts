@@ -4,6 +4,7 @@
  */
 import { StoreError } from 'kontiki'
 import { compareBytes, concatBytes } from 'kontiki/internal/base/bytes.js'
+import { servesStaleReads } from 'kontiki/internal/replica'
 import {
   type KeyRange,
   type KeyValue,
@@ -30,6 +31,15 @@ export interface StoreReader {
   readonly user: Principal
 }
 
+/**
+ * Whether a member's copy may be shown as data, even as old data. Any other copy is empty or partly
+ * replayed, and would look like a loss.
+ */
+export function hasUsableCopy({ copy, server }: RunningStore): boolean {
+  if (copy === 'current') return true
+  return copy !== 'new' && servesStaleReads(copy) && server.status().lastApplied > 0
+}
+
 export async function readRange(
   { member, user }: StoreReader,
   query: PageRequest | RangeRequest,
@@ -45,7 +55,8 @@ async function firstEntryIn(
   keys: KeyRange,
   revision = 0,
 ): Promise<KeyValue | undefined> {
-  const page = await readRange(reader, { kind: 'page', keys, revision, limit: 1, keysOnly: false })
+  const query = { kind: 'page', keys, revision, limit: 1, keysOnly: false } as const
+  const page = await readRange(reader, { ...query, withExpiries: revision === 0 })
   return page.entries[0]
 }
 
@@ -65,7 +76,8 @@ export async function listKeys(
     const folder: Uint8Array = entry.key.subarray(0, entry.key.indexOf(slash, prefix.length) + 1)
     const isFolder: boolean = folder.length > 0
     const key = isFolder ? folder : entry.key
-    rows.push({ key: base64(key), value: isFolder ? null : previewOf(entry.value) })
+    const expiresAt = isFolder ? null : (entry.expiresAt ?? null)
+    rows.push({ key: base64(key), value: isFolder ? null : previewOf(entry.value), expiresAt })
     bytes += key.length
     first = isFolder ? prefixEnd(folder) : concatBytes([key, Uint8Array.of(0)])
   }
@@ -86,13 +98,18 @@ export async function readKey(
   revision: number,
 ): Promise<KeyDetails> {
   const keys = { kind: 'key', key } as const
-  const found = await firstEntryIn(reader, keys, revision)
+  const current = await firstEntryIn(reader, keys)
+  // A revision before the key's creation belongs to a deleted key of the same name.
+  const isEarlier = current !== undefined && revision >= current.createRevision
+  const earlier = isEarlier ? await firstEntryIn(reader, keys, revision) : undefined
+  const found = revision === 0 ? current : earlier
   const entry = found && {
     value: base64(found.value),
     version: found.version,
     createRevision: found.createRevision,
     modRevision: found.modRevision,
     lease: leaseName(found.leaseId),
+    expiresAt: found.expiresAt ?? null,
   }
   const history: KeyDetails['history'][number][] = []
   const ended = (historyEnd: KeyDetails['historyEnd']) => ({
@@ -101,7 +118,7 @@ export async function readKey(
     historyEnd,
   })
   try {
-    for (let one = await firstEntryIn(reader, keys); one !== undefined; ) {
+    for (let one = current; one !== undefined; ) {
       if (history.length === historyMax) return ended('limit')
       history.push({ ...previewOf(one.value), revision: one.modRevision, version: one.version })
       one = one.version === 1 ? undefined : await firstEntryIn(reader, keys, one.modRevision - 1)

@@ -14,7 +14,7 @@ import {
   type RunningStore,
   tasksPrefix,
 } from 'kontiki/internal/store-api'
-import { base64, leaseName, previewOf, readRange } from './keys.ts'
+import { base64, hasUsableCopy, leaseName, previewOf, readRange } from './keys.ts'
 import { firstFew, leaseTimesOf } from './leases.ts'
 import type { Instance, LockCandidate, LockList, LockRow, ShownFinding } from './messages.ts'
 
@@ -45,7 +45,8 @@ export class LockSearch {
 
   /** Searches again, unless the pause after the last search has not ended. */
   refresh(): Promise<void> {
-    if (performance.now() < this.#nextSearchAt) return Promise.resolve()
+    const isPaused = performance.now() < this.#nextSearchAt
+    if (isPaused || !hasUsableCopy(this.#member)) return Promise.resolve()
     this.#runningSearch ??= this.#search().finally(() => {
       this.#runningSearch = null
     })

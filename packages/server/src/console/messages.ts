@@ -6,8 +6,18 @@
 /** Bytes in base64. Keys and values need not be text. */
 export type Base64 = string
 
+/**
+ * Why a request has not succeeded. The header `kontiki-failure` has it, and the body the reason.
+ *
+ * - `login`, `token`: the request lacks a valid login, or the server's current token.
+ * - `refused`: the request was rejected, and has changed nothing.
+ * - `failed`: the cluster cannot serve the request now. It has changed nothing.
+ * - `unknown`: the action may have taken effect, or may still do so.
+ */
+export type FailureKind = 'login' | 'token' | 'refused' | 'failed' | 'unknown'
+
 /** Each request is a POST to `console/NAME`. */
-interface ConsoleCalls {
+interface ConsoleReads {
   /** Waits for a measurement newer than the one whose number is `after`. */
   health(request: { readonly after: number }): Health
   keys(request: { readonly prefix: Base64; readonly from: Base64 }): KeyPage
@@ -17,8 +27,21 @@ interface ConsoleCalls {
   locks(request: object): LockList
   tasks(request: object): TaskList
   queues(request: object): QueueList
-  failedJobs(request: { readonly queue: string }): readonly FailedJob[]
-  sql(request: { readonly database: string; readonly sql: string }): SqlResult
+  jobs(request: {
+    readonly queue: string
+    readonly state: ShownJobState
+    readonly skip: number
+  }): JobPage
+  job(request: { readonly queue: string; readonly job: string }): {
+    readonly job: JobDetails | null
+  }
+  sql(request: DatabaseRequest & { readonly sql: string }): SqlResult
+  tables(request: DatabaseRequest): TablePage
+  table(request: DatabaseRequest & { readonly table: string }): SqlResult
+}
+
+/** A request can also have an `actionId`. The server performs each id once. */
+interface ConsoleActions {
   run(request: { readonly task: string }): null
   retry(request: { readonly queue: string; readonly job: string }): null
   cancel(request: { readonly queue: string; readonly job: string }): null
@@ -32,6 +55,10 @@ interface ConsoleCalls {
   transfer(request: { readonly to: string }): null
 }
 
+type ConsoleCalls = ConsoleReads & ConsoleActions
+
+export type ReadName = keyof ConsoleReads
+export type ActionName = keyof ConsoleActions
 export type CallName = keyof ConsoleCalls
 export type RequestOfCall<Name extends CallName> = Parameters<ConsoleCalls[Name]>[0]
 export type AnswerOfCall<Name extends CallName> = ReturnType<ConsoleCalls[Name]>
@@ -40,6 +67,12 @@ export type AnswerOfCall<Name extends CallName> = ReturnType<ConsoleCalls[Name]>
 interface KeyPrecondition {
   readonly key: Base64
   readonly modRevision: number
+}
+
+interface DatabaseRequest {
+  readonly database: string
+  /** The number of rows before the page. Default: 0. */
+  readonly skip?: number
 }
 
 /** One measurement of the cluster, taken by the server that serves the console. */
@@ -52,17 +85,21 @@ export interface Measurement {
   readonly problems: readonly HealthProblem[]
   readonly findings: readonly ShownFinding[]
   readonly members: readonly MemberRow[]
-  /** Null while the server has no copy of the store. */
+  /** Null while the server has no usable copy of the store. */
   readonly store: StoreFigures | null
   readonly machines: readonly MachineRow[]
   readonly points: readonly PlotPoint[]
+  /** The latest events, newest first. */
   readonly events: readonly ClusterEvent[]
+  readonly hasEarlierEvents: boolean
 }
 
 export interface Health extends Measurement {
   /** The name of the logged-in user; null without access control. */
   readonly user: string | null
   readonly isRoot: boolean
+  /** Why this member cannot show its data; null if it can. */
+  readonly whyNoData: string | null
 }
 
 /** A problem, in a few words for the console's summary. `isOutage`: writes are not accepted. */
@@ -91,6 +128,7 @@ export interface MemberRow {
   readonly address: string | null
   readonly unreachableSince: number | null
   readonly isLagging: boolean
+  readonly isRemoved: boolean
   /** The figures in the member's last answer; null if it has never answered. */
   readonly figures: MemberFigures | null
 }
@@ -136,10 +174,20 @@ export interface MachineRow {
 
 export interface SqlResult {
   readonly columns: readonly string[]
-  /** The first rows of the result. Long values are truncated. */
+  /** One page of the rows, with their complete values. */
   readonly rows: readonly (readonly SqlCell[])[]
-  readonly rowCount: number
+  /** The number of rows on all pages; null for a table, whose rows are not counted. */
+  readonly rowCount: number | null
+  /** The `skip` of the next page; null on the last one. */
+  readonly next: number | null
+  /** Whether the page is empty because its first row exceeds the size of a result. */
+  readonly isTooLarge?: boolean
   readonly tookMs: number
+}
+
+export interface TablePage {
+  readonly names: readonly string[]
+  readonly next: number | null
 }
 
 export interface SqlCell {
@@ -174,13 +222,17 @@ export interface Preview {
 
 export interface KeyPage {
   /** A row with a null value is a folder: its key is a prefix that ends with `/`. */
-  readonly rows: readonly { readonly key: Base64; readonly value: Preview | null }[]
+  readonly rows: readonly {
+    readonly key: Base64
+    readonly value: Preview | null
+    readonly expiresAt: number | null
+  }[]
   /** Where the next page begins; null on the last one. */
   readonly next: Base64 | null
 }
 
 export interface KeyDetails {
-  /** Null if the key does not exist. */
+  /** Null if the key does not exist, or was deleted after the requested revision. */
   readonly entry: ShownEntry | null
   /** The current value and the earlier ones, the newest first. */
   readonly history: readonly (Preview & { readonly revision: number; readonly version: number })[]
@@ -194,6 +246,8 @@ export interface ShownEntry {
   readonly createRevision: number
   readonly modRevision: number
   readonly lease: string | null
+  /** When the key's `ttl` ends; null without one, and for an earlier value. */
+  readonly expiresAt: number | null
 }
 
 export interface LeaseTimes {
@@ -290,6 +344,8 @@ export interface QueueRow
   extends Readonly<Record<'waiting' | 'running' | 'done' | 'failed' | 'workers', number>> {
   readonly name: string
   readonly isPaused: boolean
+  /** How many of the waiting jobs are not due yet. */
+  readonly delayed: number
   /** The waiting job that has been due for the longest time. */
   readonly oldest: { readonly id: string; readonly dueForMs: number } | null
 }
@@ -301,13 +357,37 @@ export interface QueueList {
   readonly isComplete: boolean
 }
 
-export interface FailedJob {
+/** The list of `delayed` jobs includes the `retrying` ones, which wait for their next attempt. */
+export type ShownJobState = 'due' | 'delayed' | 'retrying' | 'running' | 'done' | 'failed'
+
+/** See `Job` for the fields. */
+export interface ShownJob {
   readonly id: string
+  readonly name: string | null
+  readonly state: ShownJobState
   readonly attempt: number
-  readonly failedAt: number | null
-  readonly error: string
-  /** The stack trace of the error; empty if the job has none. */
-  readonly stack: string
-  /** The beginning of the job's input, as JSON. */
-  readonly input: Preview
+  /** As JSON. */
+  readonly progress: string | null
+  readonly addedAt: number | null
+  readonly dueAt: number
+  readonly startedAt: number | null
+  readonly finishedAt: number | null
+}
+
+export interface JobRow extends ShownJob {
+  readonly error: Preview | null
+  /** The input, or the result of a job that is done, as JSON. */
+  readonly data: Preview | null
+}
+
+export interface JobPage {
+  readonly rows: readonly JobRow[]
+  readonly next: number | null
+}
+
+/** A job with all that the queue has stored. The input and the result are JSON. */
+export interface JobDetails
+  extends ShownJob,
+    Readonly<Record<'error' | 'stack' | 'input' | 'result' | 'resultError', string | null>> {
+  readonly priority: string
 }

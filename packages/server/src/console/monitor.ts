@@ -16,6 +16,7 @@ import {
 import { findingsOf } from '../diagnosis/findings.ts'
 import { summarizeMachines } from '../diagnosis/machines.ts'
 import { kindOf, raisedAlarms } from '../etcd/index.ts'
+import { hasUsableCopy } from './keys.ts'
 import { LockSearch } from './locks.ts'
 import type { Measurement, MemberRow } from './messages.ts'
 import { Events, Plots } from './past.ts'
@@ -84,6 +85,7 @@ export class Monitor {
     const { member, addresses } = this.#parts
     const at = Date.now()
     const own = member.server.status()
+    const hasData = hasUsableCopy(member)
     const all = Object.entries({ ...addresses(), [own.id]: member.server.address })
     member.peers.measureRoundTrips((id, ms) => this.#roundTrips.set(id, { at: Date.now(), ms }))
     this.#measureLatency()
@@ -91,14 +93,13 @@ export class Monitor {
     this.locks.refresh().catch(() => {})
     const reports = await Promise.all(all.map(([id, address]) => this.#askStatus(id, address, own)))
     const view = viewOf(reports)
-    const members = view.servers.map((server) => {
-      return this.#rowOf(view.leader === null ? { ...server, lag: null } : server, at)
-    })
+    const members = view.servers.map((server) => this.#rowOf(server, view, at))
     const alarms = [...new Set(raisedAlarms(member.machine).map(kindOf))]
     const findings = [...findingsOf(clustersIn(reports), view), ...alarms.map(alarmFinding)]
     const commitIndex = highest(reports.map(({ status }) => status?.commitIndex ?? 0)) ?? 0
     this.#commitIndexes = [...this.#commitIndexes, commitIndex].slice(-2)
-    this.#plots.add(at, view, this.#latencyMs)
+    // The size of a copy that is being replayed would look like a loss, and its replay like writes.
+    this.#plots.add(at, hasData ? view : viewOf([]), this.#latencyMs)
     const { revision, keys, leases, bytes, historyBytes, quotaBytes } = member.machine.describe()
     const figures = { revision, keys, leases, bytes, historyBytes, quotaBytes }
     this.#latestMeasurement = {
@@ -111,10 +112,11 @@ export class Monitor {
       problems: problemsOf(view, members, findings, alarms),
       findings,
       members,
-      store: member.copy === 'missing' ? null : figures,
+      store: hasData ? figures : null,
       machines: summarizeMachines(view),
       points: this.#plots.points,
       events: this.#events.list,
+      hasEarlierEvents: this.#events.hasEarlier,
     }
     return this.#latestMeasurement
   }
@@ -146,28 +148,30 @@ export class Monitor {
 
   #isUpToDate(own: ServerStatus, view: ClusterView, members: readonly MemberRow[]): boolean {
     if (own.notCurrent !== undefined) return false
-    const isLagging = members.some(({ id, isLagging }) => id === own.id && isLagging)
-    return outageOf(view) === null && own.leaderId === view.leader?.id && !isLagging
+    const isBehind = members.some((one) => one.id === own.id && (one.isLagging || one.isRemoved))
+    return outageOf(view) === null && own.leaderId === view.leader?.id && !isBehind
   }
 
   /** Builds the table row of a member, and records the member's events. */
-  #rowOf({ id, status, lag, ...server }: ReportedServer, at: number): MemberRow {
+  #rowOf({ id, status, lag, ...server }: ReportedServer, view: ClusterView, at: number): MemberRow {
     const address = server.address === noAddress ? null : server.address
     const before = this.#latestMeasurement?.members.find((one) => one.id === id)
     const since = before?.unreachableSince ?? null
     if (status === null) {
       if (since === null) this.#events.add(at, id, 'does not answer')
       const figures = before?.figures ?? null
-      return { id, address, unreachableSince: since ?? at, isLagging: false, figures }
+      const unreachableSince = since ?? at
+      return { id, address, unreachableSince, isLagging: false, isRemoved: false, figures }
     }
     if (since !== null) this.#events.add(at, id, 'answers again')
     this.#events.addReported(status, at)
     const { role, part, versions, disk, uptimeMs, lastApplied } = status
+    const isRemoved = wasRemoved(status, view)
     const ping = this.#roundTrips.get(id)
     const figures = {
       at,
-      role: part === 'voter' ? role.replace('preC', 'pre-c') : part,
-      lag,
+      role: isRemoved ? 'removed' : part === 'voter' ? role.replace('preC', 'pre-c') : part,
+      lag: view.leader === null || isRemoved ? null : lag,
       roundTripMs:
         ping !== undefined && ping.at >= (this.#latestMeasurement?.at ?? 0) ? ping.ms : null,
       version: versions.release,
@@ -175,7 +179,15 @@ export class Monitor {
       uptimeMs,
       certificateExpiresAt: status.certificateExpiresAt ?? null,
     }
-    const isLagging = this.#commitIndexes.length > 1 && lastApplied < (this.#commitIndexes[0] ?? 0)
-    return { id, address, unreachableSince: null, isLagging, figures }
+    const isBehind = this.#commitIndexes.length > 1 && lastApplied < (this.#commitIndexes[0] ?? 0)
+    const isLagging = isBehind && !isRemoved
+    return { id, address, unreachableSince: null, isLagging, isRemoved, figures }
   }
+}
+
+/** A member that was removed while it was down still reports itself as a voter or a learner. */
+function wasRemoved({ id, part }: ServerStatus, view: ClusterView): boolean {
+  const { leader, voters, votersOld, learners } = view
+  if (leader === null || part === 'joining') return part === 'removed'
+  return ![...voters, ...(votersOld ?? []), ...learners].includes(id)
 }

@@ -84,6 +84,11 @@ export class Events {
     if (this.#events.size > eventsKept) this.#events.delete(oldest)
   }
 
+  /** Whether `list` omits some events. */
+  get hasEarlier(): boolean {
+    return this.#events.size > eventsShown
+  }
+
   /** The latest events, newest first. */
   get list(): ClusterEvent[] {
     const events = [...this.#events.values()].reverse()

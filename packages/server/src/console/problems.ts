@@ -53,6 +53,7 @@ export function problemsOf(
     named('unreachable', ({ unreachableSince }) => unreachableSince !== null),
     named('out of disk space', hasDisk('full')),
     named('stalled on disk writes', hasDisk('silent')),
+    named('no longer in the cluster', ({ isRemoved }) => isRemoved),
     named('lagging', ({ isLagging }) => isLagging),
     shortage && shortage !== 'full' ? `The store ${shortageTexts[shortage]}` : null,
   ]

@@ -1,25 +1,25 @@
 /** The HTTP requests of the console: reads their JSON, checks it, and writes the answers. */
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { pipeline } from 'node:stream/promises'
-import { SqlError } from '@kontiki/sqlite'
-import { KontikiError, StoreError } from 'kontiki'
-import { OptionError } from 'kontiki/internal/base/options.js'
-import type { AnswerOfCall, CallName } from './messages.ts'
+import type { ActionName, AnswerOfCall, CallName, ReadName } from './messages.ts'
+import { failureOf } from './outcomes.ts'
 import type { ConsoleSession } from './session.ts'
 
 /** Enough for the longest key with its value, in base64. */
 const requestLengthMax = 4 * 1024 * 1024
 
+const actionIdLengthMax = 64
+
 type Fields = Readonly<Record<string, unknown>>
 
-type Calls = {
-  readonly [Name in CallName]: (
+type Calls<Names extends CallName> = {
+  readonly [Name in Names]: (
     session: ConsoleSession,
     given: Fields,
   ) => AnswerOfCall<Name> | Promise<AnswerOfCall<Name>>
 }
 
-const calls: Calls = {
+const reads: Calls<ReadName> = {
   health: (session, given) => session.health(wholeNumberField(given, 'after')),
   keys: (session, given) => session.keys(bytesField(given, 'prefix'), bytesField(given, 'from')),
   key: (session, given) =>
@@ -28,8 +28,17 @@ const calls: Calls = {
   locks: (session) => session.locks(),
   tasks: (session) => session.tasks(),
   queues: (session) => session.queues(),
-  failedJobs: (session, given) => session.failedJobs(textField(given, 'queue')),
-  sql: (session, given) => session.sql(textField(given, 'database'), textField(given, 'sql')),
+  jobs: (session, given) =>
+    session.jobs(textField(given, 'queue'), textField(given, 'state'), skipField(given)),
+  job: (session, given) => session.job(textField(given, 'queue'), textField(given, 'job')),
+  sql: (session, given) =>
+    session.sql(textField(given, 'database'), textField(given, 'sql'), skipField(given)),
+  tables: (session, given) => session.tables(textField(given, 'database'), skipField(given)),
+  table: (session, given) =>
+    session.table(textField(given, 'database'), textField(given, 'table'), skipField(given)),
+}
+
+const actions: Calls<ActionName> = {
   run: (session, given) => session.run(textField(given, 'task')),
   retry: (session, given) => session.retry(textField(given, 'queue'), textField(given, 'job')),
   cancel: (session, given) => session.cancel(textField(given, 'queue'), textField(given, 'job')),
@@ -52,7 +61,7 @@ const calls: Calls = {
 }
 
 /** The names of all requests. */
-export const callNames: readonly string[] = [...Object.keys(calls), 'backup']
+export const callNames: readonly string[] = [...Object.keys({ ...reads, ...actions }), 'backup']
 
 /** Answers a POST to `console/NAME`. A failure is answered with its reason, as text. */
 export async function answerConsole(
@@ -64,18 +73,34 @@ export async function answerConsole(
   const send = (status: number, type: string, body: string): void => {
     response.writeHead(status, { 'content-type': `${type}; charset=utf-8` }).end(body)
   }
+  const isAction = Object.hasOwn(actions, name)
   try {
     const given = await readJsonBody(request)
-    if (name !== 'health') session.requireUsableCopy()
-    if (name === 'backup') await sendBackup(session, response)
-    else if (Object.hasOwn(calls, name)) {
-      send(200, 'application/json', JSON.stringify(await calls[name as CallName](session, given)))
-    } else send(404, 'text/plain', 'there is no such request')
+    if (!callNames.includes(name)) return send(404, 'text/plain', 'there is no such request')
+    if (!isAction && name !== 'health') session.requireUsableCopy()
+    if (name === 'backup') return await sendBackup(session, response)
+    const answer = isAction
+      ? performAction(session, name as ActionName, given)
+      : reads[name as ReadName](session, given)
+    send(200, 'application/json', JSON.stringify(await answer))
   } catch (error) {
     // Abort the response, so that the browser does not save a partial backup as complete.
-    if (response.headersSent) response.destroy()
-    else send(httpStatusOf(error), 'text/plain', reasonOf(error))
+    if (response.headersSent) return void response.destroy()
+    const { kind, status } = failureOf(error, isAction)
+    response.setHeader('kontiki-failure', kind)
+    send(status, 'text/plain', error instanceof Error ? error.message : String(error))
   }
+}
+
+function performAction(session: ConsoleSession, name: ActionName, given: Fields): Promise<unknown> {
+  const perform = async (): Promise<null> => {
+    session.requireUsableCopy()
+    return await actions[name](session, given)
+  }
+  if (given.actionId === undefined) return perform()
+  const id = textField(given, 'actionId')
+  if (id.length <= actionIdLengthMax) return session.once(`${name} ${id}`, perform)
+  throw new Error(`actionId must have at most ${actionIdLengthMax} characters`)
 }
 
 async function sendBackup(session: ConsoleSession, response: ServerResponse): Promise<void> {
@@ -87,19 +112,6 @@ async function sendBackup(session: ConsoleSession, response: ServerResponse): Pr
   } finally {
     await parts.return()
   }
-}
-
-function httpStatusOf(error: unknown): number {
-  if (error instanceof StoreError) return error.code === 'permissionDenied' ? 403 : 400
-  if (error instanceof OptionError || error instanceof SqlError || !(error instanceof KontikiError))
-    return 400
-  return error.code === 'REFUSED' ? 409 : 503
-}
-
-function reasonOf(error: unknown): string {
-  const reason = error instanceof Error ? error.message : String(error)
-  const isOpen = error instanceof KontikiError && error.outcome !== 'notApplied'
-  return isOpen ? `${reason}; it may still take effect` : reason
 }
 
 async function readJsonBody(request: IncomingMessage): Promise<Fields> {
@@ -121,6 +133,10 @@ function bytesField(given: Fields, name: string): Uint8Array {
   const decoded = Buffer.from(textField(given, name), 'base64')
   if (decoded.toString('base64') === given[name]) return new Uint8Array(decoded)
   throw new Error(`${name} must be base64`)
+}
+
+function skipField(given: Fields): number {
+  return given.skip === undefined ? 0 : wholeNumberField(given, 'skip')
 }
 
 function wholeNumberField(given: Fields, name: string): number {

@@ -1,4 +1,5 @@
 /** The requests of the console, with the permissions of one user. Each action is audited. */
+import type { Database } from '@kontiki/sqlite'
 import {
   type Admin,
   jsonCodec,
@@ -8,6 +9,7 @@ import {
   Store,
   StoreError,
 } from 'kontiki'
+import { counted } from 'kontiki/internal/base/counted.js'
 import { noAddress } from 'kontiki/internal/library'
 import {
   type Condition,
@@ -21,6 +23,7 @@ import {
   exists,
   putOf,
   QueueKeys,
+  type QueueReader,
   type RunningStore,
   randomLeaseId,
   retryJob,
@@ -31,13 +34,14 @@ import {
 } from 'kontiki/internal/store-api'
 import { localStoreReader, queueChecks, queueTitle } from '../diagnosis/queues.ts'
 import { hasCredential, requireAtLeader, storeOf } from './authorization.ts'
-import { listFailedJobs } from './jobs.ts'
-import { listKeys, readKey, type StoreReader } from './keys.ts'
+import { readJobDetails, readJobPage } from './jobs.ts'
+import { hasUsableCopy, listKeys, readKey, type StoreReader } from './keys.ts'
 import { listLeases } from './leases.ts'
 import { lockFindings, lockTitle } from './locks.ts'
 import type * as messages from './messages.ts'
 import type { Monitor } from './monitor.ts'
-import { runQuery } from './sql.ts'
+import type { RecentActions } from './outcomes.ts'
+import { listTables, readOnlyDatabase, readTable, runQuery } from './sql.ts'
 import { taskFindings, taskTitle } from './tasks.ts'
 
 /** Receives each action that has had an effect, or may have. */
@@ -48,6 +52,7 @@ export interface ConsoleParts {
   readonly monitor: Monitor
   readonly addresses: () => Readonly<Record<string, string>>
   readonly audit: Audit
+  readonly recentActions: RecentActions
 }
 
 export const timeoutMs = 5000
@@ -81,9 +86,15 @@ export class ConsoleSession implements StoreReader {
     this.#address = address
   }
 
-  /** Throws if this member cannot know which data the user may see. */
+  /** Throws if this member's copy cannot be shown, or it cannot know what the user may see. */
   requireUsableCopy(): void {
-    if (this.member.guard.mustWait('user')) throw this.#notCurrentError
+    const error = this.#noDataError
+    if (error !== null) throw error
+  }
+
+  /** Performs an action, unless this user has sent its id before. Resolves with its outcome. */
+  once(id: string, perform: () => Promise<unknown>): Promise<unknown> {
+    return this.#parts.recentActions.once(JSON.stringify([this.user, id]), perform)
   }
 
   async health(after: number): Promise<messages.Health> {
@@ -92,7 +103,7 @@ export class ConsoleSession implements StoreReader {
     this.#requireAccess('user')
     const isCurrent = measured.currentAt === measured.at && member.copy === 'current'
     if (!isCurrent) await this.#authorizeHealth(measured)
-    const [locks, tasks] = isCurrent ? [this.locks().rows, (await this.tasks()).rows] : [[], []]
+    const [locks, tasks] = isCurrent ? [this.#knownLocks.rows, (await this.tasks()).rows] : [[], []]
     const ofLocks = summarizeFindings(
       locks,
       (lock) => lockFindings(lock, Date.now()),
@@ -117,6 +128,7 @@ export class ConsoleSession implements StoreReader {
       findings: reports.flatMap(({ findings }) => findings),
       user: access.isEnabled && this.user.kind === 'user' ? this.user.name : null,
       isRoot: access.refusalOf(this.user, 'root') === null,
+      whyNoData: this.#noDataError?.message ?? null,
     }
   }
 
@@ -134,7 +146,13 @@ export class ConsoleSession implements StoreReader {
   }
 
   /** Returns the locks whose keys the user may read. */
-  locks(): messages.LockList {
+  async locks(): Promise<messages.LockList> {
+    await this.#parts.monitor.locks.refresh()
+    return this.#knownLocks
+  }
+
+  /** The result of the last search, without waiting for a new one. */
+  get #knownLocks(): messages.LockList {
     const { rows, isComplete } = this.#parts.monitor.locks.list
     const mayRead = ({ name }: messages.LockRow): boolean => {
       return this.#mayRead(keysWithPrefix(Uint8Array.of(...Buffer.from(name, 'base64'), 0x2f)))
@@ -161,9 +179,12 @@ export class ConsoleSession implements StoreReader {
     return { rows: rows.filter(mayRead), isComplete }
   }
 
-  failedJobs(queue: string): Promise<messages.FailedJob[]> {
-    const connection = localStoreReader(this.member, this.user)
-    return listFailedJobs({ connection, keys: new QueueKeys(queue) })
+  jobs(queue: string, state: string, skip: number): Promise<messages.JobPage> {
+    return readJobPage(this.#localQueue(queue), state, skip)
+  }
+
+  async job(queue: string, id: string): Promise<messages.AnswerOfCall<'job'>> {
+    return { job: await readJobDetails(this.#localQueue(queue), id) }
   }
 
   retry(queue: string, job: string): Promise<null> {
@@ -200,19 +221,26 @@ export class ConsoleSession implements StoreReader {
     // Check the permission first, so that a refused request leaves no lease behind.
     this.#requireAccess({ ...put, leaseId: 0n })
     const grant = { kind: 'grantLease', leaseId, ttlSeconds: runRequestTtlSeconds } as const
-    await this.#store.propose(grant, { timeoutMs })
+    await this.#store.propose(grant, { timeoutMs }).catch((error) => {
+      if (!(error instanceof KontikiError) || error.outcome === 'notApplied') throw error
+      // Only the outcome of the lease is unknown. The run has not been requested.
+      throw new KontikiError(error.code, 'notApplied', 'the cluster has not answered', error)
+    })
     const problem = 'no instance has had that task'
     const requested = this.#changeIf(isPresent(status), put, problem)
     return this.#audited('run', { task: task.slice(0, auditedBytesMax) }, requested)
   }
 
-  /** Runs a read-only query. The store checks that the user may read the key `machines/NAME`. */
-  async sql(database: string, sql: string): Promise<messages.SqlResult> {
-    const { machines } = await this.#parts.monitor.after(-1)
-    if (machines.some(({ name, kind }) => name === database && kind === 'database')) {
-      return runQuery(this.#store.bytes, database, sql)
-    }
-    throw new Error('the cluster has no database with that name')
+  async sql(database: string, sql: string, skip: number): Promise<messages.SqlResult> {
+    return runQuery(await this.#database(database), sql, skip)
+  }
+
+  async tables(database: string, skip: number): Promise<messages.TablePage> {
+    return listTables(await this.#database(database), skip)
+  }
+
+  async table(database: string, table: string, skip: number): Promise<messages.SqlResult> {
+    return readTable(await this.#database(database), table, skip)
   }
 
   /** Sets a key if it still has `modRevision`, and keeps its lease. Revision 0 creates the key. */
@@ -261,6 +289,15 @@ export class ConsoleSession implements StoreReader {
     }
   }
 
+  /** Returns a database for queries. The store checks that the user may read `machines/NAME`. */
+  async #database(database: string): Promise<Database> {
+    const { machines } = await this.#parts.monitor.after(-1)
+    if (machines.some(({ name, kind }) => name === database && kind === 'database')) {
+      return readOnlyDatabase(this.#store.bytes, database)
+    }
+    throw new Error('the cluster has no database with that name')
+  }
+
   /** The store with the permissions of the user. */
   get #store(): StoreConnection {
     return storeOf(this.member, this.user)
@@ -277,16 +314,27 @@ export class ConsoleSession implements StoreReader {
     if (!hasLeader || !hasCredential(this.member)) return
     await requireAtLeader(this.member, this.user, 'user', healthTimeoutMs).catch((error) => {
       // An overloaded leader must not hide the overload from the user of a current member.
-      if (error instanceof StoreError || this.member.copy !== 'current') throw this.#notCurrentError
+      if (error instanceof StoreError || this.member.copy !== 'current') {
+        throw this.#notCurrentError('check permissions')
+      }
     })
   }
 
-  get #notCurrentError(): KontikiError {
+  get #noDataError(): KontikiError | null {
+    if (!hasUsableCopy(this.member)) return this.#notCurrentError('show its data yet')
+    return this.member.guard.mustWait('user') ? this.#notCurrentError('check permissions') : null
+  }
+
+  #notCurrentError(what: string): KontikiError {
     const { whyNotCurrent, server } = this.member
     const why = whyNotCurrent ?? `server ${server.id} has not applied the latest users`
     const remedy = 'use the console of another member, or try again later'
-    const problem = `this member cannot check permissions, so ${remedy}: ${why}`
+    const problem = `this member cannot ${what}, so ${remedy}: ${why}`
     return new KontikiError('UNREACHABLE', 'notApplied', problem)
+  }
+
+  #localQueue(name: string): QueueReader {
+    return { connection: localStoreReader(this.member, this.user), keys: new QueueKeys(name) }
   }
 
   /** Checks the permission first, because an action on no jobs would succeed without it. */
@@ -357,6 +405,10 @@ function summarizeFindings<Item>(
   const findings = [...new Set([...faults, ...found])]
     .slice(0, findingsPerKindMax)
     .map((one) => one.finding)
+  if (found.length > findings.length) {
+    const more = counted(found.length - findings.length, `more ${noun} is`, `more ${noun}s are`)
+    findings.push({ server: null, weight: 'note', text: `${more} not named here` })
+  }
   if (faults[0] === undefined) return { problems: [], findings }
   const title = titleOf(faults[0].item).replace(/^t/, 'T')
   const subject = faults.length > 1 ? `${faults.length} ${noun}s are` : `${title} is`

@@ -1,49 +1,105 @@
-/** The console's SQL prompt: runs one query in a database of the store's `machines`. */
+/** The console's SQL prompt: reads a database of the store's `machines`, a page at a time. */
 
 import { type Database, defineDatabase, SqlError, type SqlValue } from '@kontiki/sqlite'
-import { isRead } from '@kontiki/sqlite/internal'
+import { isRead, tokensOf } from '@kontiki/sqlite/internal'
 import { isBytes } from 'kontiki/internal/base/realms.js'
 import type { ByteClient } from 'kontiki/internal/library'
 import { withMachines } from 'kontiki/internal/store-api'
-import type { SqlCell, SqlResult } from './messages.ts'
+import type { SqlCell, SqlResult, TablePage } from './messages.ts'
 
-const rowsMax = 200
-const cellLengthMax = 500
+const queryRowsMax = 200
+const tableRowsMax = 50
+const tablesMax = 50
 const timeoutMs = 5000
 
-/** Runs a query with the user's client. Proposals are rejected, so the query cannot write. */
-export async function runQuery(client: ByteClient, name: string, sql: string): Promise<SqlResult> {
-  const advice = 'use kontiki sql for a statement that changes the database'
-  const refusal = new SqlError('REFUSED', `the console runs only queries: ${advice}`)
-  // Reject a write early: its dry run would be sent as a query, and could keep the server busy.
-  if (!isRead(sql)) throw refusal
+/** The first words of SQLite's statements that are never queries. */
+const otherVerbs = new Set([
+  ...['insert', 'replace', 'update', 'delete', 'create', 'drop', 'alter', 'reindex', 'analyze'],
+  ...['begin', 'commit', 'end', 'rollback', 'savepoint', 'release', 'attach', 'detach', 'vacuum'],
+])
+
+const tablesQuery = `SELECT name FROM sqlite_schema WHERE type IN ('table', 'view')
+  AND name NOT GLOB 'sqlite_*' AND name NOT GLOB '_kontiki_*' ORDER BY name`
+
+/** Returns a database with the user's client. Proposals are rejected, so it cannot write. */
+export function readOnlyDatabase(client: ByteClient, name: string): Database {
   const readOnly: ByteClient = {
-    query: (query, settings) => client.query(query, settings),
-    propose: () => Promise.reject(refusal),
+    query: (query, settings) => client.query(query, { ...settings, timeoutMs }),
+    propose: () => Promise.reject(onlyQueriesError()),
   }
-  const { machines } = withMachines({} as Calls, readOnly, { [name]: defineDatabase() }, timeoutMs)
+  const calls = {} as { readonly machines: Readonly<Record<string, unknown>> }
+  const { machines } = withMachines(calls, readOnly, { [name]: defineDatabase() }, timeoutMs)
+  return machines[name] as Database
+}
+
+/** Runs a query, and returns the page of its rows that begins after `skip`. */
+export async function runQuery(db: Database, sql: string, skip: number): Promise<SqlResult> {
+  requireQuery(sql)
   const began = performance.now()
-  const { columns, rows } = await (machines[name] as Database).table(sql)
+  const { columns, rows } = await db.table(sql)
+  const end = skip + queryRowsMax
   return {
     columns,
-    rows: rows.slice(0, rowsMax).map((row) => row.map(toCell)),
+    rows: rows.slice(skip, end).map((row) => row.map(toCell)),
     rowCount: rows.length,
+    next: rows.length > end ? end : null,
     tookMs: performance.now() - began,
   }
 }
 
-interface Calls {
-  readonly machines: Readonly<Record<string, unknown>>
+export async function listTables(db: Database, skip: number): Promise<TablePage> {
+  const { rows } = await db.table(`${tablesQuery} LIMIT ${tablesMax + 1} OFFSET ${skip}`)
+  const names = rows.slice(0, tablesMax).map(([name]) => String(name))
+  return { names, next: rows.length > tablesMax ? skip + tablesMax : null }
 }
 
+/** Reads a page of a table. It has fewer rows if they are too large for one result. */
+export async function readTable(db: Database, table: string, skip: number): Promise<SqlResult> {
+  const began = performance.now()
+  const select = (what: string, limit: number, offset: number): string => {
+    const from = `FROM "${table.replaceAll('"', '""')}"`
+    return `SELECT ${what} ${from} LIMIT ${limit}${offset === 0 ? '' : ` OFFSET ${offset}`}`
+  }
+  for (let limit = tableRowsMax; ; limit = Math.floor(limit / 2)) {
+    const page = await runQuery(db, select('*', limit, skip), 0).catch((error) => {
+      if (error instanceof SqlError && error.code === 'TOO_LARGE' && limit > 0) return null
+      throw error
+    })
+    if (page === null) continue
+    // With a limit of 0, even one row was too large. The next page begins after that row.
+    const end = skip + Math.max(limit, 1)
+    const hasMore = (await db.table(select('1', 1, end))).rows.length > 0
+    const tookMs = performance.now() - began
+    return { ...page, rowCount: null, next: hasMore ? end : null, isTooLarge: limit === 0, tookMs }
+  }
+}
+
+/** Rejects a write early: its dry run would be sent as a query, and could keep the server busy. */
+function requireQuery(sql: string): void {
+  const [first] = tokensOf(sql, 1)
+  if (otherVerbs.has(first?.text ?? '')) throw onlyQueriesError()
+  if (isRead(sql)) return
+  const isWith = first?.text === 'with'
+  const words = tokensOf(sql).flatMap(({ text, depth }) => (depth === 0 ? text : []))
+  if (first?.text === 'pragma' || (isWith && words.some((word) => otherVerbs.has(word)))) {
+    throw onlyQueriesError()
+  }
+  const word = sql.slice(first?.start, first?.end)
+  const problem = isWith
+    ? 'syntax error: WITH is not followed by a complete query'
+    : `syntax error near "${word}": a query begins with SELECT, WITH, VALUES, EXPLAIN or PRAGMA`
+  throw new SqlError('SQLITE_ERROR', problem)
+}
+
+function onlyQueriesError(): SqlError {
+  const advice = 'use kontiki sql for a statement that changes the database'
+  return new SqlError('REFUSED', `the console runs only queries: ${advice}`)
+}
+
+/** Returns the complete value. The limit on a query's result also bounds the answer. */
 function toCell(value: SqlValue): SqlCell {
   if (value === null) return { type: 'null', text: 'NULL' }
-  if (typeof value === 'string') return { type: 'text', text: truncated(value) }
+  if (typeof value === 'string') return { type: 'text', text: value }
   if (!isBytes(value)) return { type: 'number', text: String(value) }
-  const hex = Buffer.from(value.subarray(0, cellLengthMax)).toString('hex')
-  return { type: 'bytes', text: truncated(`x'${hex}'`) }
-}
-
-function truncated(text: string): string {
-  return text.length > cellLengthMax ? `${text.slice(0, cellLengthMax)}…` : text
+  return { type: 'bytes', text: `x'${Buffer.from(value).toString('hex')}'` }
 }

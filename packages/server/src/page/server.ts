@@ -51,6 +51,10 @@ const viewersMax = 16
 /** Longer lines are cut off, and then rejected as commands that are too long. */
 const lineLengthMax = 4096
 
+const newAddressRemedy =
+  'Open the new address: serveConsole returns it, and kontiki serve writes it to page-url in ' +
+  'its data directory.'
+
 /** A server on the page. */
 export interface ShownServer {
   /** The server's id in Raft messages. */
@@ -146,8 +150,10 @@ export class ClusterPage {
     response.setHeader('content-security-policy', "frame-ancestors 'none'")
     response.setHeader('referrer-policy', 'no-referrer')
     response.setHeader('x-content-type-options', 'nosniff')
-    if (!this.#isSameOrigin(request, path))
+    if (!this.#isSameOrigin(request, path)) {
+      response.setHeader('kontiki-failure', 'refused')
       return endResponse(response, 403, 'Open the address that was printed.')
+    }
     const isAdmitted = await (this.#parts.admit?.(request, path).catch((error: Error) => error) ??
       (() => true))
     if (isAdmitted instanceof Error) return endResponse(response, 503, isAdmitted.message)
@@ -155,7 +161,9 @@ export class ClusterPage {
     this.#viewerAccessChecks.set(response, isAdmitted)
     response.on('close', () => this.#viewerAccessChecks.delete(response))
     if (!isAdmitted()) {
-      response.setHeader('www-authenticate', 'Basic realm="Kontiki", charset="UTF-8"')
+      // The browser's prompt would hold the console's request, which then looks like an outage.
+      if (path.startsWith('/console/')) response.setHeader('kontiki-failure', 'login')
+      else response.setHeader('www-authenticate', 'Basic realm="Kontiki", charset="UTF-8"')
       endResponse(response, 401, 'Log in as a user with a role. The animation needs the role root.')
     } else if (request.method === 'POST' && path.startsWith('/console/') && this.#parts.console) {
       const name = path.slice('/console/'.length)
@@ -186,7 +194,10 @@ export class ClusterPage {
   /** Returns whether the token is valid. If not, responds with status 401. */
   #checkToken(token: string, response: ServerResponse): boolean {
     if (isSameToken(token, this.#token)) return true
-    endResponse(response, 401, 'Open the whole address of the page: it ends with a token.')
+    const changed = 'The token changes at each start of the server, and this one is not current.'
+    const remedy = 'Open the whole address of the page: it ends with a token.'
+    response.setHeader('kontiki-failure', 'token')
+    endResponse(response, 401, token === '' ? remedy : `${changed} ${newAddressRemedy}`)
     return false
   }
 

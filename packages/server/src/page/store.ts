@@ -13,6 +13,7 @@ import type { StoreServer } from '../cli/arguments.ts'
 import { senderName } from '../cli/sender.ts'
 import { authorizeViewer } from '../console/authorization.ts'
 import { Monitor } from '../console/monitor.ts'
+import { RecentActions } from '../console/outcomes.ts'
 import { answerConsole } from '../console/routes.ts'
 import { type Audit, ConsoleSession, timeoutMs } from '../console/session.ts'
 import { RemoteServer, reorderWindowMs } from './remote-server.ts'
@@ -40,10 +41,11 @@ export async function openStorePage(
     return Object.fromEntries(known)
   }
   const monitor = new Monitor({ member, client, addresses })
+  const parts = { member, monitor, addresses, audit, recentActions: new RecentActions() }
   const users = new WeakMap<IncomingMessage, Principal>()
   const sessionOf = (request: IncomingMessage): ConsoleSession => {
     const [user, from] = [users.get(request) ?? anonymous, request.socket.remoteAddress ?? '']
-    return new ConsoleSession({ member, monitor, addresses, audit }, user, from)
+    return new ConsoleSession(parts, user, from)
   }
   const page = new ClusterPage({
     servers: () => {

@@ -44,8 +44,8 @@ export const routesByColumn: Readonly<Record<string, readonly string[]>> = {
   ],
   snapshot: etcd('etcdserverpb.Maintenance', 'Snapshot'),
   console: [
-    ...ofConsole('keys key leases locks tasks queues failedJobs sql run retry cancel'),
-    ...ofConsole('pause resume retryAll clear put delete release'),
+    ...ofConsole('keys key leases locks tasks queues jobs job sql tables table'),
+    ...ofConsole('run retry cancel pause resume retryAll clear put delete release'),
   ],
   backup: ofConsole('backup transfer'),
 }
@@ -69,7 +69,7 @@ const nativeFields = {
 const consoleFields = {
   ...{ key: base64('other'), prefix: '', from: '', value: '', revision: 0, modRevision: 0 },
   ...{ createRevision: 1, skip: 0, queue: 'q', job: 'j', task: 't', state: 'failed', to: 'a' },
-  ...{ database: 'db', sql: 'SELECT 1' },
+  ...{ database: 'db', table: 't', sql: 'SELECT 1' },
 }
 
 function isServedNatively({ cluster, signal }: Attempt, method: string): Promise<boolean> {

@@ -6,12 +6,13 @@ import { request } from 'node:http'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
-import { openStore, textCodec } from 'kontiki'
+import { KontikiError, openStore, StoreError, textCodec } from 'kontiki'
 import { type AccessChange, keysWithPrefix } from 'kontiki/internal/store'
 import { bytesOf, newSecret, openStoreMember, putOf, Store } from 'kontiki/internal/store-api'
 import { expect, onTestFinished, test } from 'vitest'
 import { runNode } from '../../../../test/harness/running.ts'
 import { waitFor } from '../../../../test/harness/waiting.ts'
+import { failureOf } from '../../src/console/outcomes.ts'
 import { serveEtcd } from '../../src/etcd/index.ts'
 import { JsonClient } from '../etcd/json.ts'
 import { openConsole } from './console-client.ts'
@@ -82,6 +83,28 @@ test('a changed key keeps its lease, and only changes are audited', async () => 
   const { entry } = await call('key', { key: change.key, revision: 0 })
   expect(entry).toMatchObject({ value: change.value, lease: 'ab', version: 2 })
   expect(audited).toMatchObject([{ action: 'put', key: 'k', outcome: 'ok' }])
+})
+
+test('a repeated request gets the outcome of the first one, and has no effect', async () => {
+  const { post, put, audited } = await open()
+  await put('other')
+  const add = (actionId: string) => {
+    return post('put', { key: btoa('k'), modRevision: 0, value: '', actionId })
+  }
+  const responses = [...(await Promise.all([add('1'), add('1')])), await add('1'), await add('2')]
+  const outcomes = responses.map(({ status, headers }) => headers.get('kontiki-failure') ?? status)
+  expect(outcomes).toEqual([200, 200, 200, 'refused'])
+  expect(audited).toHaveLength(1)
+})
+
+test('only an action that may have been applied has an unknown outcome', () => {
+  const timeout = (outcome: 'unknown' | 'notApplied') => new KontikiError('TIMEOUT', outcome, '')
+  expect(failureOf(timeout('unknown'), true).kind).toBe('unknown')
+  expect(failureOf(timeout('unknown'), false).kind).toBe('failed')
+  expect(failureOf(timeout('notApplied'), true).kind).toBe('failed')
+  expect(failureOf(new StoreError('noSpace'), true).kind).toBe('refused')
+  const afterSomeJobs = Object.assign(new StoreError('noSpace'), { outcome: 'unknown' })
+  expect(failureOf(afterSomeJobs, true).kind).toBe('unknown')
 })
 
 test('a lock is stuck behind a key without a lease, or a lease that is not renewed', async () => {
@@ -197,7 +220,8 @@ test('another web page changes nothing, even with the token', async () => {
 })
 
 test('bad requests get their reason', async () => {
-  const { post } = await open()
+  const { post, put } = await open()
+  await put('a')
   const reason = async (name: string, body: unknown): Promise<string> => {
     const response = await post(name, body)
     return `${response.status} ${await response.text()}`

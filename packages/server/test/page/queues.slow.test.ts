@@ -64,14 +64,19 @@ test('failed jobs are listed in a small answer, and are retried or cancelled onc
   const { store, call, post, fail, audited } = await open()
   const [queue, ids] = [hostile, Array.from({ length: 60 }, (_, at) => `${hostile}${10 + at}`)]
   await fail(queue, ids, 'ü'.repeat(32_767))
-  const jobs = await call('failedJobs', { queue })
-  expect(jobs.map(({ id }) => id)).toEqual(ids.slice(0, 50))
-  expect(jobs[0]).toMatchObject({ attempt: 1, error: hostile, input: { size: 65_536 } })
-  const withoutStacks = jobs.map(({ stack: _, ...others }) => others)
-  expect(JSON.stringify(withoutStacks).length).toBeLessThan(25_000)
-  expect(jobs.filter(({ stack }) => !stack.includes('\n    at ') || stack.length > 2000)).toEqual(
-    [],
-  )
+  const page = (skip: number) => call('jobs', { queue, state: 'failed', skip })
+  const [first, second] = [await page(0), await page(50)]
+  expect([first.rows.length, first.next, second.next]).toEqual([50, 50, null])
+  expect([...first.rows, ...second.rows].map(({ id }) => id).sort()).toEqual(ids)
+  expect(first.rows[0]).toMatchObject({ attempt: 1, state: 'failed', data: { size: 65_536 } })
+  expect(JSON.stringify(first).length).toBeLessThan(30_000)
+  expect((await call('job', { queue, job: String(ids[0]) })).job).toMatchObject({
+    error: hostile,
+    input: JSON.stringify('ü'.repeat(32_767)),
+    stack: expect.stringContaining('\n    at '),
+  })
+  expect(await call('job', { queue, job: 'other' })).toEqual({ job: null })
+  expect((await post('jobs', { queue, state: 'workers' })).status).toBe(400)
   const act = async (name: string, at: number) => (await post(name, { queue, job: ids[at] })).status
   expect([await act('retry', 0), await act('retry', 0), await act('cancel', 0)]) //
     .toEqual([200, 409, 409])
@@ -84,6 +89,14 @@ test('failed jobs are listed in a small answer, and are retried or cancelled onc
     { action: 'retry', queue, job: ids[0], outcome: 'ok' },
     { action: 'cancel', queue, job: ids[1], outcome: 'ok' },
   ])
+})
+
+test('the health says how many queues it does not name', async () => {
+  const { store, health } = await open()
+  for (const name of 'abcdefg') await store.queue(name).pause()
+  const texts = (await health()).findings.map(({ text }) => text)
+  expect(texts.filter((text) => text.includes('is paused'))).toHaveLength(5)
+  expect(texts).toContain('2 more queues are not named here')
 })
 
 test('the console and explain report due jobs without a worker', async () => {
@@ -183,15 +196,17 @@ test('a user sees the queues that it may read, and changes those that it may wri
   expect(JSON.stringify(await health('root'))).toContain('secret')
   expect(JSON.stringify(await health('app'))).not.toContain('secret')
   const statuses = (queue: string, user: string) => {
-    const names = ['failedJobs', 'retry', 'cancel']
+    const names = ['job', 'retry', 'cancel', 'jobs']
     return Promise.all(
-      names.map(async (name, at) => (await post(name, { queue, job: `${at}` }, user)).status),
+      names.map(
+        async (name, at) => (await post(name, { queue, job: `${at}`, state: 'due' }, user)).status,
+      ),
     )
   }
-  expect(await statuses('readWrite', '')).toEqual([401, 401, 401])
-  expect(await statuses('secret-too', 'app')).toEqual([403, 403, 403])
-  expect(await statuses('read', 'app')).toEqual([200, 403, 403])
-  expect(await statuses('readWrite', 'app')).toEqual([200, 200, 200])
+  expect(await statuses('readWrite', '')).toEqual([401, 401, 401, 401])
+  expect(await statuses('secret-too', 'app')).toEqual([403, 403, 403, 403])
+  expect(await statuses('read', 'app')).toEqual([200, 403, 403, 200])
+  expect(await statuses('readWrite', 'app')).toEqual([200, 200, 200, 200])
   expect(audited).toMatchObject(Array(2).fill({ by: { name: 'app' }, queue: 'readWrite' }))
   for (const action of ['pause', 'resume', 'retryAll', 'clear']) {
     const act = async (queue: string) =>

@@ -87,7 +87,7 @@ test('the log has no token, and the token of the stream opens nothing else', asy
   for (const name of 'health transfer keys key leases locks tasks put delete backup'.split(' ')) {
     expect([name, await statusOf(ofStream, name)]).toEqual([name, 401])
   }
-  expect(await statusOf(full, 'keys')).toBe(200)
+  await waitFor('a shows its keys', async () => (await statusOf(full, 'keys')) === 200)
   const stream = await fetch(ofStream.replace('#cluster', 'events?token'))
   expect(stream.status).toBe(200)
   await stream.body?.cancel()

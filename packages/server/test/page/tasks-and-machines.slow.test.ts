@@ -7,7 +7,7 @@ import { bytesOf, memberOf, newSecret, type RunningStore } from 'kontiki/interna
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
 import { waitFor } from '../../../../test/harness/waiting.ts'
-import type { TaskRow } from '../../src/console/messages.ts'
+import type { SqlResult, TaskRow } from '../../src/console/messages.ts'
 import { openConsole } from './console-client.ts'
 
 beforeAll(provideDriver, 900_000)
@@ -136,19 +136,20 @@ test('state machines and databases have their version and their size', async () 
   expect(db?.bytes).toBeGreaterThanOrEqual(4096)
 })
 
-test('the SQL prompt shows all types, cuts large results, and changes nothing', async () => {
+test('the SQL prompt shows all types, pages large results, and changes nothing', async () => {
   const { store, call, post } = await open()
   await store.machines.db.run("INSERT INTO notes VALUES ('kept')")
   const query = (sql: string) => call('sql', { database: 'db', sql })
   const types = await query("SELECT NULL, 9007199254740993, 'NULL', x'00ff', hex(zeroblob(9999))")
   expect(types.rows[0]?.map(({ type, text }) => `${type} ${text}`)).toEqual([
     ...['null NULL', 'number 9007199254740993', 'text NULL', "bytes x'00ff'"],
-    `text ${'0'.repeat(500)}…`,
+    `text ${'0'.repeat(19_998)}`,
   ])
-  const many = await query(
-    'WITH RECURSIVE n(i) AS (SELECT 1 UNION SELECT i + 1 FROM n LIMIT 999) SELECT * FROM n',
-  )
-  expect([many.rows.length, many.rowCount]).toEqual([200, 999])
+  const sql =
+    'WITH RECURSIVE n(i) AS (SELECT 1 UNION SELECT i + 1 FROM n LIMIT 999) SELECT * FROM n'
+  const [first, last] = [await query(sql), await call('sql', { database: 'db', sql, skip: 800 })]
+  expect([first.rows.length, first.rowCount, first.next]).toEqual([200, 999, 200])
+  expect([last.rows.length, last.rows[0]?.[0]?.text, last.next]).toEqual([199, '801', null])
   for (const sql of [
     'DELETE FROM notes RETURNING *',
     'WITH one AS (SELECT 1) DELETE FROM notes',
@@ -164,6 +165,42 @@ test('the SQL prompt shows all types, cuts large results, and changes nothing', 
     expect((await post('sql', { database, sql: 'SELECT 1' })).status).toBe(400)
   }
   expect((await query('SELECT * FROM notes')).rows).toEqual([[{ type: 'text', text: 'kept' }]])
+})
+
+test('the SQL prompt tells a syntax error from a statement that is no query', async () => {
+  const { store, post } = await open()
+  await store.machines.db.ready()
+  const reasons = {
+    'SELEC * FROM notes': 'syntax error near "SELEC"',
+    '/* all */ SHOW TABLES': 'syntax error near "SHOW"',
+    'WITH one AS (SELECT 1) SELEC * FROM one': 'syntax error: WITH is not followed',
+    'EXPLAIN SELEC 1': 'near "SELEC": syntax error',
+    'SELECT * FORM notes': 'near "FORM": syntax error',
+    'WITH one AS (SELECT 1) DELETE FROM notes': 'runs only queries',
+    'create table other (a)': 'runs only queries',
+    'PRAGMA user_version = 7': 'runs only queries',
+    BEGIN: 'runs only queries',
+  }
+  for (const [sql, reason] of Object.entries(reasons)) {
+    expect(await (await post('sql', { database: 'db', sql })).text(), sql).toContain(reason)
+  }
+})
+
+test('the pages of a table contain each row that fits into a result', async () => {
+  const { store, call } = await open()
+  const { db } = store.machines
+  const lengths = [...Array(60).fill(30_000), 1_100_000, 1]
+  for (const length of lengths) {
+    await db.run('INSERT INTO notes VALUES (hex(zeroblob(?)) || 0)', [Math.floor(length / 2)])
+  }
+  const seen: (number | 'too large')[] = []
+  for (let skip: number | null = 0; skip !== null; ) {
+    const page: SqlResult = await call('table', { database: 'db', table: 'notes', skip })
+    seen.push(...page.rows.map(([cell]) => cell?.text.length ?? 0))
+    if (page.isTooLarge) seen.push('too large')
+    skip = page.next
+  }
+  expect(seen).toEqual([...Array(60).fill(30_001), 'too large', 1])
 })
 
 test('the roles decide who sees a task, runs it, and queries a database', async () => {

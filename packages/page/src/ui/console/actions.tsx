@@ -1,116 +1,17 @@
 /** The actions of the console. Each runs after a confirmation that names its effect. */
 import type {
   ClearableState,
+  Health,
   LockRow,
   QueueRow,
   ShownEntry,
 } from '@kontiki/server/internal/console/messages.js'
-import { type Signal, signal } from '@preact/signals'
 import { counted } from 'kontiki/internal/base/counted.js'
-import type { ComponentChildren, JSX } from 'preact'
-import { useRef, useState } from 'preact/hooks'
-import { Dialog } from '../shared/dialog.tsx'
 import { base64Of, bytesOf, isJson } from './bytes.ts'
-import { actionCount, call, isCurrent, post } from './connection.ts'
-import { count, sentence, size } from './format.ts'
+import type { Action } from './confirmation.tsx'
+import { act, post, RequestError } from './connection.ts'
+import { count, size } from './format.ts'
 import { KeyName, Text } from './parts.tsx'
-
-interface Action {
-  /** The title of the dialog, and the text of its button. */
-  readonly title: string
-  readonly effect: ComponentChildren
-  /** A warning about a likely mistake. The dialog shows it above `effect`. */
-  readonly warning?: string | false
-  readonly isDestructive?: boolean
-  /** Performs the action, and resolves with a success message. */
-  readonly run: () => Promise<string>
-}
-
-const pendingAction: Signal<Action | null> = signal(null)
-const statusMessage: Signal<string> = signal('')
-const statusMessageMs = 6000
-let statusMessageTimer: ReturnType<typeof setTimeout> | undefined
-
-interface ButtonProps {
-  /** Called on the click, so that the action uses the revision that is shown at that time. */
-  readonly action: () => Action
-  readonly label?: string
-  readonly isPossible?: boolean
-  readonly children: ComponentChildren
-}
-
-export function ActionButton({ action, label, isPossible, children }: ButtonProps): JSX.Element {
-  const ask = (): void => {
-    pendingAction.value = action()
-  }
-  const isDisabled = !(isPossible ?? isCurrent.value)
-  return (
-    <button type="button" class="quiet" aria-label={label} disabled={isDisabled} onClick={ask}>
-      {children}
-    </button>
-  )
-}
-
-export function Confirmations(): JSX.Element {
-  return (
-    <>
-      {pendingAction.value !== null && <Confirmation action={pendingAction.value} />}
-      <p class="report" role="status">
-        {statusMessage.value}
-      </p>
-    </>
-  )
-}
-
-function Confirmation({ action }: { readonly action: Action }): JSX.Element {
-  const [state, setState] = useState<'asking' | 'running' | Error>('asking')
-  const buttons = useRef<HTMLDivElement>(null)
-  const close = (): void => buttons.current?.closest('dialog')?.close()
-  const confirm = async (): Promise<void> => {
-    if (state === 'running') return
-    setState('running')
-    try {
-      showStatusMessage(await action.run())
-      close()
-    } catch (error) {
-      // Show the error in the dialog, or in the status line if the dialog was closed meanwhile.
-      if (pendingAction.value === action) setState(error as Error)
-      else showStatusMessage(`${action.title} has failed: ${(error as Error).message}.`)
-    }
-    actionCount.value += 1
-  }
-  const onClose = (): void => {
-    pendingAction.value = null
-  }
-  return (
-    <Dialog title={action.title} onClose={onClose}>
-      {action.warning && <p class="caution">{action.warning}</p>}
-      <p>{action.effect}</p>
-      {state instanceof Error && <p role="alert">{sentence(state.message)}</p>}
-      <div class="buttons" ref={buttons}>
-        <button type="button" class="quiet" onClick={close}>
-          {state === 'asking' ? 'Cancel' : 'Close'}
-        </button>
-        <button
-          type="button"
-          class={action.isDestructive ? 'main destructive' : 'main'}
-          aria-disabled={state === 'running'}
-          onClick={confirm}
-        >
-          {state === 'running' ? 'Waiting…' : action.title}
-        </button>
-      </div>
-    </Dialog>
-  )
-}
-
-function showStatusMessage(text: string): void {
-  statusMessage.value = text
-  clearTimeout(statusMessageTimer)
-  statusMessageTimer = setTimeout(() => {
-    statusMessage.value = ''
-  }, statusMessageMs)
-}
 
 const notJsonWarning =
   'A program that reads this key as JSON, which is the default, will get an error. ' +
@@ -127,7 +28,7 @@ export function addKeyAction(key: string, value: Uint8Array, done: () => void): 
       </>
     ),
     run: async () => {
-      await call('put', { key, modRevision: 0, value: base64Of(value) })
+      await act('put', { key, modRevision: 0, value: base64Of(value) })
       done()
       return 'The key was added.'
     },
@@ -150,11 +51,12 @@ export function changeKeyAction(
         <KeyName of={key} /> gets a new value of {size(value.length)}, unless it has changed since
         revision {modRevision}. All clients see it at once.
         {old.lease !== null && ' The key keeps its lease.'}
+        {old.expiresAt !== null && ' The key keeps its time to live.'}
       </>
     ),
     isDestructive: endsJson,
     run: async () => {
-      await call('put', { key, modRevision, value: base64Of(value) })
+      await act('put', { key, modRevision, value: base64Of(value) })
       done()
       return 'The key was changed.'
     },
@@ -171,7 +73,7 @@ export function deleteKeyAction(key: string, { modRevision }: ShownEntry): Actio
       </>
     ),
     isDestructive: true,
-    run: () => call('delete', { key, modRevision }).then(() => 'The key was deleted.'),
+    run: () => act('delete', { key, modRevision }).then(() => 'The key was deleted.'),
   }
 }
 
@@ -186,6 +88,7 @@ export function releaseLockAction({ name, kind, holder, waiterCount }: LockRow):
       </>
     )
   const next = `It passes to the first of ${counted(waiterCount, 'waiting client')}.`
+  const done = kind === 'election' ? 'The leadership was ended.' : 'The lock was released.'
   return {
     title: kind === 'election' ? 'End the leadership' : 'Release the lock',
     effect: (
@@ -197,7 +100,7 @@ export function releaseLockAction({ name, kind, holder, waiterCount }: LockRow):
       </>
     ),
     isDestructive: true,
-    run: () => call('release', { key, createRevision }).then(() => 'The lock was released.'),
+    run: () => act('release', { key, createRevision }).then(() => done),
   }
 }
 
@@ -210,7 +113,7 @@ export function runTaskAction(task: string): Action {
         begins the run within a minute, the request ends.
       </>
     ),
-    run: () => call('run', { task }).then(() => 'The run was requested.'),
+    run: () => act('run', { task }).then(() => 'The run was requested.'),
   }
 }
 
@@ -222,11 +125,11 @@ export function retryJobAction(queue: string, job: string): Action {
         <Text of={job} /> waits in <Text of={queue} /> again, with all its attempts.
       </>
     ),
-    run: () => call('retry', { queue, job }).then(() => 'The job waits again.'),
+    run: () => act('retry', { queue, job }).then(() => 'The job waits again.'),
   }
 }
 
-export function cancelJobAction(queue: string, job: string): Action {
+export function deleteJobAction(queue: string, job: string): Action {
   return {
     title: 'Delete the job',
     effect: (
@@ -236,7 +139,7 @@ export function cancelJobAction(queue: string, job: string): Action {
       </>
     ),
     isDestructive: true,
-    run: () => call('cancel', { queue, job }).then(() => 'The job was deleted.'),
+    run: () => act('cancel', { queue, job }).then(() => 'The job was deleted.'),
   }
 }
 
@@ -250,7 +153,7 @@ export function pauseAction({ name: queue, isPaused }: QueueRow): Action {
         {isPaused ? 'take jobs again.' : 'finish their jobs and take no more. New jobs wait.'}
       </>
     ),
-    run: () => call(isPaused ? 'resume' : 'pause', { queue }).then(() => done),
+    run: () => act(isPaused ? 'resume' : 'pause', { queue }).then(() => done),
   }
 }
 
@@ -263,7 +166,7 @@ export function retryAllAction({ name: queue, failed }: QueueRow): Action {
         their attempts.
       </>
     ),
-    run: () => call('retryAll', { queue }).then(() => 'The jobs wait again.'),
+    run: () => act('retryAll', { queue }).then(() => 'The jobs wait again.'),
   }
 }
 
@@ -278,7 +181,7 @@ export function clearAction(queue: QueueRow, state: ClearableState): Action {
       </>
     ),
     isDestructive: true,
-    run: () => call('clear', { queue: queue.name, state }).then(() => 'The jobs were deleted.'),
+    run: () => act('clear', { queue: queue.name, state }).then(() => 'The jobs were deleted.'),
   }
 }
 
@@ -288,23 +191,44 @@ export function transferAction(to: string): Action {
     effect:
       `${to} becomes the leader of the cluster. Writes wait until it is elected, ` +
       'which normally takes less than a second.',
-    run: () => call('transfer', { to }).then(() => `${to} is the leader.`),
+    run: () => act('transfer', { to }).then(() => `${to} is the leader.`),
   }
 }
 
-export function backupAction(bytes: number): Action {
+const machineNouns = { memory: 'state machine', disk: 'state machine', database: 'database' }
+
+export function backupAction({ store, machines }: Health): Action {
+  const about = (bytes: number | null | undefined): string => {
+    return bytes == null ? 'size unknown' : `about ${size(bytes)}`
+  }
+  const contents = [
+    `all keys and values (${about(store?.bytes)})`,
+    ...machines
+      .filter(({ version }) => version !== null)
+      .map(({ kind, name, bytes }) => `the ${machineNouns[kind]} ${name} (${about(bytes)})`),
+  ]
   return {
     title: 'Download a backup',
     effect:
       'A server takes a snapshot, and this browser saves it as a file. It is not encrypted, and ' +
-      `contains all keys and values (about ${size(bytes)}), the users and their password hashes.`,
+      `contains ${contents.join(', ')}, the users and their password hashes.`,
     run: async () => {
-      const file = await (await post('backup', {})).blob()
+      const file = await fetchBackup()
       const download = `kontiki-${new Date().toISOString().replace(/[-:]|\.\d+/g, '')}.backup`
       const href = URL.createObjectURL(file)
       Object.assign(document.createElement('a'), { href, download }).click()
       setTimeout(() => URL.revokeObjectURL(href), 60_000)
       return `The backup has ${size(file.size)}. Use it with kontiki restore.`
     },
+  }
+}
+
+/** A backup changes nothing, so a lost response is a failure and not an unknown outcome. */
+async function fetchBackup(): Promise<Blob> {
+  try {
+    return await (await post('backup', {})).blob()
+  } catch (error) {
+    if (error instanceof RequestError && error.kind !== 'noAnswer') throw error
+    throw new RequestError('failed', 'the backup has not arrived completely, so no file was saved')
   }
 }

@@ -2,12 +2,12 @@
 import type { Health } from '@kontiki/server/internal/console/messages.js'
 import { effect } from '@preact/signals'
 import { type JSX, render } from 'preact'
-import { clusterHash } from '../shared/server.ts'
+import { clusterHash, token } from '../shared/server.ts'
 import { ThemeButton } from '../shared/theme.tsx'
-import { Confirmations } from './actions.tsx'
+import { Confirmations } from './confirmation.tsx'
 import { hasPort, health, isCurrent, pollHealth, refusal, unreachableSince } from './connection.ts'
 import { Leases, Locks } from './coordination.tsx'
-import { time } from './format.ts'
+import { sentence, time } from './format.ts'
 import { HealthLine, verdict } from './health.tsx'
 import { Keys } from './keys.tsx'
 import { Machines } from './machines.tsx'
@@ -34,8 +34,9 @@ export function start(page: HTMLElement): void {
   }
   effect(setTitle)
   document.addEventListener('visibilitychange', setTitle)
-  // Reload after a refusal, because opening a URL with a new token changes only the hash.
-  addEventListener('hashchange', () => refusal.value !== null && location.reload())
+  // The URL of a restarted server differs only in its hash, so opening it does not load the page.
+  const firstToken = token()
+  addEventListener('hashchange', () => token() !== firstToken && location.reload())
 }
 
 function App(): JSX.Element {
@@ -74,6 +75,7 @@ function Views({ health }: { readonly health: Health }): JSX.Element {
   const chosen = all.find(([name]) => idOf(name) === place.value.view)
   const [title, View] = chosen ?? ['Overview', Overview]
   const { server, currentAt } = health
+  const whyNoData = title === 'Overview' ? null : health.whyNoData
   const isOld = unreachableSince.value !== null || (title !== 'Overview' && !isCurrent.value)
   return (
     <>
@@ -86,15 +88,22 @@ function Views({ health }: { readonly health: Health }): JSX.Element {
           ))}
         </nav>
       </div>
-      {isOld && unreachableSince.value === null && (
+      {whyNoData !== null && (
+        <p class="box empty no-data" role="alert">
+          <b>The data is not available here.</b> {sentence(whyNoData)}
+        </p>
+      )}
+      {isOld && whyNoData === null && unreachableSince.value === null && (
         <p class="outdated">
           Old data: this is the copy on {server}, which{' '}
           {currentAt === null ? 'has not caught up' : `was last current at ${time(currentAt)}`}.
         </p>
       )}
-      <div class={isOld ? 'view old' : 'view'}>
-        <View health={health} />
-      </div>
+      {whyNoData === null && (
+        <div class={isOld ? 'view old' : 'view'}>
+          <View health={health} />
+        </div>
+      )}
     </>
   )
 }

@@ -1,24 +1,36 @@
 /** The console's requests to its server, and the answers that it keeps up to date. */
 import type {
+  ActionName,
   AnswerOfCall,
-  CallName,
+  FailureKind,
   Health,
+  ReadName,
   RequestOfCall,
 } from '@kontiki/server/internal/console/messages.js'
 import { batch, computed, type ReadonlySignal, type Signal, signal } from '@preact/signals'
 import { useEffect, useState } from 'preact/hooks'
 import { tokenHeaders } from '../shared/server.ts'
 
+/** A request that has not succeeded. `noAnswer`: the server's response has not arrived. */
+export class RequestError extends Error {
+  readonly kind: FailureKind | 'noAnswer'
+
+  constructor(kind: FailureKind | 'noAnswer', message: string) {
+    super(message)
+    this.kind = kind
+  }
+}
+
 export const health: Signal<Health | null> = signal(null)
 
 /** When the server stopped answering; null while it answers. */
 export const unreachableSince: Signal<number | null> = signal(null)
 
-/** Why the server answers without the health; null if it sends that, or does not answer. */
-export const healthProblem: Signal<string | null> = signal(null)
+/** Why the last request for the health has failed; null if it has succeeded. */
+export const healthProblem: Signal<RequestError | null> = signal(null)
 
 /** Why the server denied access. Requests then stop, as repeated wrong passwords block a user. */
-export const refusal: Signal<string | null> = signal(null)
+export const refusal: Signal<RequestError | null> = signal(null)
 
 /** Whether the keys on the page are up to date. */
 export const isCurrent: ReadonlySignal<boolean> = computed(() => {
@@ -36,17 +48,16 @@ export const actionCount: Signal<number> = signal(0)
 /** The timeout of a health request. The server can need 1.5 s if a member does not answer. */
 const healthTimeoutMs = 2500
 
-const noAnswerMessage = 'the server of this console does not answer'
-
 const refreshMs = 1000
 
 /** After a slow request, polling pauses for this multiple of the request's duration. */
 const pauseFactor = 5
 
-/** The server has answered a request with the reason for which it cannot serve it. */
-class RefusedRequest extends Error {}
+function throwNoAnswer(): never {
+  throw new RequestError('noAnswer', 'the server of this console has not answered')
+}
 
-/** Sends a request to the console's server. Rejects with the server's error text. */
+/** Sends a request to the console's server. Rejects with a `RequestError`. */
 export async function post(name: string, request: object, signal?: AbortSignal): Promise<Response> {
   const settings = {
     method: 'POST',
@@ -54,21 +65,38 @@ export async function post(name: string, request: object, signal?: AbortSignal):
     body: JSON.stringify(request),
     signal: signal ?? null,
   }
-  const response = await fetch(`console/${name}`, settings).catch(() => {
-    throw new Error(noAnswerMessage)
-  })
+  const response = await fetch(`console/${name}`, settings).catch(throwNoAnswer)
   if (response.ok) return response
-  const reason = await response.text()
-  if (response.status === 401) refusal.value = reason
-  throw new RefusedRequest(reason)
+  const error = await errorOf(response)
+  if (response.status === 401) refusal.value = error
+  throw error
 }
 
-export async function call<Name extends CallName>(
+/** A response without `kontiki-failure` is from a proxy. Its body, usually HTML, is not shown. */
+async function errorOf(response: Response): Promise<RequestError> {
+  const { headers, status } = response
+  const kind = headers.get('kontiki-failure') as FailureKind | null
+  if (kind !== null) return new RequestError(kind, await response.text().catch(throwNoAnswer))
+  const reason = `a proxy has answered with the status ${status}`
+  return new RequestError(status === 401 ? 'login' : status < 500 ? 'refused' : 'noAnswer', reason)
+}
+
+export async function call<Name extends ReadName>(
   name: Name,
   request: RequestOfCall<Name>,
   signal?: AbortSignal,
 ): Promise<AnswerOfCall<Name>> {
-  return (await post(name, request, signal)).json()
+  return (await post(name, request, signal)).json().catch(throwNoAnswer)
+}
+
+/** Performs an action. Its id lets the server recognize a request that the browser has repeated. */
+export async function act<Name extends ActionName>(
+  name: Name,
+  request: RequestOfCall<Name>,
+): Promise<void> {
+  const actionId = crypto.getRandomValues(new Uint32Array(4)).join('-')
+  // Read the body, because a proxy's login page has the status 200 too.
+  await (await post(name, { ...request, actionId })).json().catch(throwNoAnswer)
 }
 
 function sleep(ms: number): Promise<void> {
@@ -97,7 +125,7 @@ export async function pollHealth(): Promise<void> {
         healthProblem.value = null
       })
     } catch (error) {
-      healthProblem.value = error instanceof RefusedRequest ? error.message : null
+      healthProblem.value = error as RequestError
       unreachableSince.value ??= askedAt
       await sleep(refreshMs)
     }
@@ -111,27 +139,33 @@ export interface Live<Answer> {
   readonly problem: string | null
 }
 
+interface Reply<Answer> {
+  readonly asked: string
+  /** The response, or the one before it if the server has not answered. */
+  readonly answer: Answer | null
+  readonly error: RequestError | null
+}
+
 /** Repeats a request while a component is shown. */
-export function useLive<Name extends CallName>(
+export function useLive<Name extends ReadName>(
   name: Name,
   request: RequestOfCall<Name>,
 ): Live<AnswerOfCall<Name>> {
   const asked = JSON.stringify(request)
-  const [last, setLast] = useState<(Live<AnswerOfCall<Name>> & { asked: string }) | null>(null)
+  const [last, setLast] = useState<Reply<AnswerOfCall<Name>> | null>(null)
   useEffect(() => {
     const ended = new AbortController()
     const repeat = async (): Promise<void> => {
       while (!ended.signal.aborted && refusal.value === null) {
         const began = performance.now()
-        const live = await call(name, request, ended.signal).then(
-          (answer) => ({ answer, problem: null }),
-          ({ message }: Error) => ({ answer: null, problem: message }),
+        const { answer, error } = await call(name, request, ended.signal).then(
+          (answer) => ({ answer, error: null }),
+          (error: RequestError) => ({ answer: null, error }),
         )
         if (ended.signal.aborted) return
         setLast((before) => {
-          // While the server does not answer, the page keeps the last data and marks it as stale.
-          const isKept = live.problem === noAnswerMessage && before?.asked === asked
-          return isKept ? before : { ...live, asked }
+          const isKept = error?.kind === 'noAnswer' && before?.asked === asked
+          return { asked, answer: isKept ? before.answer : answer, error }
         })
         await sleep(
           Math.max(refreshMs, Math.min(pauseFactor * (performance.now() - began), 10_000)),
@@ -141,6 +175,11 @@ export function useLive<Name extends CallName>(
     }
     void repeat()
     return () => ended.abort()
-  }, [name, asked, actionCount.value])
-  return last?.asked === asked ? last : { answer: null, problem: null }
+  }, [name, asked, actionCount.value, isCurrent.value])
+  if (last?.asked !== asked) return { answer: null, problem: null }
+  // An earlier response is shown only while the whole page is marked as old.
+  const isShown = last.error === null || (last.answer !== null && unreachableSince.value !== null)
+  return isShown
+    ? { answer: last.answer, problem: null }
+    : { answer: null, problem: last.error.message }
 }

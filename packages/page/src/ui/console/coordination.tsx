@@ -2,10 +2,20 @@
 import type { LockCandidate, LockRow } from '@kontiki/server/internal/console/messages.js'
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
-import { ActionButton, releaseLockAction } from './actions.tsx'
+import { releaseLockAction } from './actions.tsx'
+import { ActionButton } from './confirmation.tsx'
 import { health, useLive } from './connection.ts'
 import { count, duration } from './format.ts'
-import { InstanceName, KeyName, Placeholder, Table, ValuePreview } from './parts.tsx'
+import {
+  InstanceName,
+  KeyName,
+  LinkText,
+  Pages,
+  Placeholder,
+  RolesNote,
+  Table,
+  ValuePreview,
+} from './parts.tsx'
 import { linkToKey } from './place.ts'
 
 export function Locks(): JSX.Element {
@@ -29,7 +39,7 @@ export function Locks(): JSX.Element {
           items={lock.waiters.map((one) => <Candidate key={one.key} of={one} />)}
         />
       ),
-      '': <ActionButton action={() => releaseLockAction(lock)}>Release…</ActionButton>,
+      '': <ReleaseButton of={lock} />,
     },
   }))
   return (
@@ -39,7 +49,16 @@ export function Locks(): JSX.Element {
       {!live.answer.isComplete && (
         <p class="soft">This list is incomplete: it has up to 100 locks, of 100,000 leases.</p>
       )}
+      <RolesNote of="locks and elections" />
     </>
+  )
+}
+
+export function ReleaseButton({ of }: { readonly of: LockRow }): JSX.Element {
+  return (
+    <ActionButton action={() => releaseLockAction(of)}>
+      {of.kind === 'election' ? 'End…' : 'Release…'}
+    </ActionButton>
   )
 }
 
@@ -52,7 +71,7 @@ function Candidate({ of }: { readonly of: LockCandidate }): JSX.Element {
   return (
     <a href={linkToKey(key)}>
       {lease === null ? (
-        <KeyName of={key} />
+        <LinkText of={key} />
       ) : instance !== null ? (
         <InstanceName of={instance} />
       ) : value.size > 0 ? (
@@ -78,13 +97,13 @@ function ShortList({ total, items }: { readonly total: number; readonly items: J
 }
 
 export function Leases(): JSX.Element {
-  const [skip, setSkip] = useState(0)
+  const [skips, setSkips] = useState<readonly number[]>([])
+  const skip = skips.at(-1) ?? 0
   const live = useLive('leases', { skip })
-  const next = live.answer?.next ?? null
   const rows = live.answer?.rows.map(({ id, ttlSeconds, remainingMs, keys, keyCount }) => {
     const links = keys.map((key) => (
       <a key={key} href={linkToKey(key)}>
-        <KeyName of={key} />
+        <LinkText of={key} />
       </a>
     ))
     const cells = {
@@ -100,18 +119,7 @@ export function Leases(): JSX.Element {
       {rows === undefined && <Placeholder live={live} />}
       {rows?.length === 0 && <p class="box empty">There are no {skip > 0 && 'more '}leases.</p>}
       {rows !== undefined && rows.length > 0 && <Table name="Leases" rows={rows} />}
-      <nav class="pages" aria-label="Pages">
-        {skip > 0 && (
-          <button type="button" onClick={() => setSkip(0)}>
-            ← First page
-          </button>
-        )}
-        {next !== null && (
-          <button type="button" onClick={() => setSkip(next)}>
-            Next page →
-          </button>
-        )}
-      </nav>
+      <Pages skips={skips} next={live.answer?.next} onTurn={setSkips} />
     </>
   )
 }

@@ -32,9 +32,9 @@ export function date(at: number): string {
   return new Date(at).toLocaleDateString('en-GB', { dateStyle: 'medium' })
 }
 
-/** The wall-clock time, with the date unless it is today. */
+/** The wall-clock time with the browser's time zone, and with the date unless it is today. */
 export function time(at: number): string {
-  const clock = new Date(at).toLocaleTimeString('en-GB')
+  const clock = new Date(at).toLocaleTimeString('en-GB', { timeZoneName: 'short' })
   return date(at) === date(Date.now()) ? clock : `${date(at)}, ${clock}`
 }
 

@@ -1,9 +1,10 @@
 /** The health line, with the findings and their remedies below it. */
 import type { Health, ShownFinding } from '@kontiki/server/internal/console/messages.js'
 import type { JSX } from 'preact'
-import { ActionButton, releaseLockAction } from './actions.tsx'
+import { useState } from 'preact/hooks'
 import { health, healthProblem, refusal, unreachableSince } from './connection.ts'
-import { time } from './format.ts'
+import { ReleaseButton } from './coordination.tsx'
+import { sentence, time } from './format.ts'
 import { linkTo, place } from './place.ts'
 
 export interface Verdict {
@@ -14,15 +15,23 @@ export interface Verdict {
 
 export function verdict(): Verdict {
   const known = health.value
-  if (refusal.value !== null) return { level: 'unknown', line: 'No access', detail: refusal.value }
-  if (healthProblem.value !== null) {
-    return { level: 'unknown', line: 'This member is not current', detail: healthProblem.value }
+  if (refusal.value !== null) {
+    const line = refusal.value.kind === 'login' ? 'Log in to continue' : 'No access'
+    return { level: 'unknown', line, detail: sentence(refusal.value.message) }
   }
   if (unreachableSince.value !== null) {
     const server = known?.server ?? 'The server'
-    const line = `${server} is unreachable since ${time(unreachableSince.value)}`
     const old = known === null ? '' : ` All figures are old: they are from ${time(known.at)}.`
-    const detail = `It serves this page, so the state of the cluster is unknown.${old}`
+    const { kind = 'noAnswer', message = 'it has not answered' } = healthProblem.value ?? {}
+    if (kind !== 'noAnswer') {
+      return {
+        level: 'unknown',
+        line: 'The health cannot be read',
+        detail: sentence(message) + old,
+      }
+    }
+    const line = `${server} is unreachable since ${time(unreachableSince.value)}`
+    const detail = `${sentence(message)} The state of the cluster is unknown.${old}`
     return { level: 'unknown', line, detail }
   }
   if (known === null) return { level: 'unknown', line: 'Asking the servers…', detail: '' }
@@ -37,26 +46,45 @@ const levelSymbols = { good: '✓', warning: '!', bad: '✕', unknown: '?' } as 
 
 export function HealthLine(): JSX.Element {
   const { level, line, detail } = verdict()
-  const isKnown = level !== 'unknown'
+  const known = level === 'unknown' ? null : health.value
+  const [isUnfolded, setUnfolded] = useState(false)
+  // On a phone, only the first of many findings is shown until the user asks for the others.
+  const findingCount = known?.findings.filter((one) => !isRoutine(one)).length ?? 0
+  const isFoldable = findingCount > 2
+  const folded = isFoldable && !isUnfolded ? ' folded' : ''
   return (
-    <section class={`health ${level}`} aria-label="Health">
+    <section class={`health ${level}${folded}`} aria-label="Health">
       <span class="sign" aria-hidden="true">
         {levelSymbols[level]}
       </span>
       <div class="line">
         <h2 aria-live="polite">{line}</h2>
-        {isKnown && <span class="soft">{detail}</span>}
+        {known !== null && <span class="soft">{detail}</span>}
       </div>
-      {isKnown && health.value !== null ? <Findings of={health.value} /> : <p>{detail}</p>}
+      {known !== null ? <Findings of={known} /> : <p>{detail}</p>}
+      {isFoldable && (
+        <button type="button" class="link unfold" onClick={() => setUnfolded(!isUnfolded)}>
+          {isUnfolded ? 'Show less' : `Show all ${findingCount} findings`}
+        </button>
+      )}
+      {refusal.value?.kind === 'login' && (
+        // The browser asks for the password when it loads the page.
+        <button type="button" class="main" onClick={() => location.reload()}>
+          Log in
+        </button>
+      )}
     </section>
   )
+}
+
+function isRoutine({ weight, code }: ShownFinding): boolean {
+  return weight === 'note' && code !== undefined
 }
 
 /** Lists the findings, faults first. Routine notes, such as on timeouts, are collapsed. */
 function Findings({ of: { findings } }: { readonly of: Health }): JSX.Element {
   const faults = findings.filter(({ weight }) => weight === 'fault')
   const notes = findings.filter(({ weight }) => weight === 'note')
-  const isRoutine = ({ code }: ShownFinding): boolean => code !== undefined
   const isGeneral = ({ server, lock, task }: ShownFinding): number =>
     Number(!server && !lock && !task)
   notes.sort((one, other) => isGeneral(one) - isGeneral(other))
@@ -83,9 +111,7 @@ function findingItem(finding: ShownFinding, at: number): JSX.Element {
         {server !== null && <b>{server} </b>}
         {text}
       </span>
-      {lock !== undefined && (
-        <ActionButton action={() => releaseLockAction(lock)}>Release…</ActionButton>
-      )}
+      {lock !== undefined && <ReleaseButton of={lock} />}
       {view !== null && place.value.view !== view && <a href={linkTo({ view })}>Show the {view}</a>}
     </li>
   )

@@ -2,28 +2,52 @@
 import type { KeyDetails, ShownEntry } from '@kontiki/server/internal/console/messages.js'
 import type { JSX } from 'preact'
 import { useEffect, useMemo, useRef, useState } from 'preact/hooks'
-import { ActionButton, changeKeyAction, deleteKeyAction } from './actions.tsx'
+import { changeKeyAction, deleteKeyAction } from './actions.tsx'
 import { bytesOf, bytesOfHex, hexOf, indentedJson, isJson, textOf } from './bytes.ts'
-import { isCurrent, useLive } from './connection.ts'
-import { size } from './format.ts'
+import { ActionButton } from './confirmation.tsx'
+import { health, isCurrent, useLive } from './connection.ts'
+import { draftOf } from './drafts.ts'
+import { duration, size, time } from './format.ts'
 import { KeyName, Placeholder, Text, truncateUtf8, ValuePreview } from './parts.tsx'
 import { linkTo, place } from './place.ts'
 
-/** A value longer than this is truncated for display, except in the editor. */
+/** A value longer than this is truncated until the user asks for all of it. */
 const shownBytesMax = 64 * 1024
+
+/** An open editor: the entry on which it is based, and its text once the user has changed it. */
+interface Edit {
+  readonly old: ShownEntry
+  readonly text?: string
+}
+
+function editOf(key: string) {
+  return draftOf<Edit>(`key ${key}`)
+}
+
+export function hasUnsavedEdit(key: string): boolean {
+  return editOf(key)[0]?.text !== undefined
+}
+
+export function expiryText(expiresAt: number): string {
+  const leftMs = expiresAt - (health.value?.at ?? 0)
+  return leftMs > 0 ? `expires in ${duration(leftMs)}` : 'expired'
+}
 
 export function KeyPanel({ name }: { readonly name: string }): JSX.Element {
   const [revision, setRevision] = useState(0)
-  /** The entry on which the editor's text is based. */
-  const [edited, setEdited] = useState<ShownEntry | null>(null)
+  const [edit, setEdit] = editOf(name)
   const live = useLive('key', { key: name, revision })
+  // Keep the history while another of its values is loading.
   const known = useRef<KeyDetails | null>(null)
-  known.current = live.answer ?? known.current
+  known.current = live.problem === null ? (live.answer ?? known.current) : null
   const panel = useRef<HTMLElement>(null)
   useEffect(() => {
-    if (edited === null) panel.current?.focus()
-  }, [edited])
+    if (edit === null) panel.current?.focus()
+  }, [edit === null])
   const entry = live.answer?.entry
+  useEffect(() => {
+    if (entry === null) setRevision(0)
+  }, [entry])
   return (
     <section class="box key" aria-label="Key" ref={panel} tabIndex={-1}>
       <header>
@@ -34,8 +58,8 @@ export function KeyPanel({ name }: { readonly name: string }): JSX.Element {
           ✕
         </a>
       </header>
-      {edited !== null ? (
-        <Editor name={name} old={edited} now={entry} onEnd={() => setEdited(null)} />
+      {edit !== null ? (
+        <Editor name={name} edit={edit} now={entry} onChange={setEdit} />
       ) : entry === undefined ? (
         <Placeholder live={live} />
       ) : entry === null ? (
@@ -48,7 +72,7 @@ export function KeyPanel({ name }: { readonly name: string }): JSX.Element {
                 type="button"
                 class="quiet"
                 disabled={!isCurrent.value}
-                onClick={() => setEdited(entry)}
+                onClick={() => setEdit({ old: entry })}
               >
                 Edit
               </button>
@@ -59,7 +83,12 @@ export function KeyPanel({ name }: { readonly name: string }): JSX.Element {
           )}
         </Value>
       )}
-      {edited === null && <History of={known.current} revision={revision} onSelect={setRevision} />}
+      {revision !== 0 && live.problem !== null && (
+        <button type="button" class="link" onClick={() => setRevision(0)}>
+          Show the current value
+        </button>
+      )}
+      {edit === null && <History of={known.current} revision={revision} onSelect={setRevision} />}
     </section>
   )
 }
@@ -67,15 +96,16 @@ export function KeyPanel({ name }: { readonly name: string }): JSX.Element {
 const valueFormats = ['Text', 'JSON', 'Bytes'] as const
 
 function Value(props: { readonly entry: ShownEntry; readonly children: JSX.Element }): JSX.Element {
-  const { value, version, createRevision, modRevision, lease } = props.entry
+  const { value, version, createRevision, modRevision, lease, expiresAt } = props.entry
+  const [isWhole, setWhole] = useState(false)
   const [chosen, setChosen] = useState<(typeof valueFormats)[number] | null>(null)
   const { length, shown } = useMemo(() => {
     const all = bytesOf(value)
-    const start = truncateUtf8(all, shownBytesMax)
+    const start = isWhole ? all : truncateUtf8(all, shownBytesMax)
     const text = textOf(start)
     const json = text === null || start.length < all.length ? null : indentedJson(text)
     return { length: all.length, shown: { Text: text, JSON: json, Bytes: hexOf(start) } }
-  }, [value])
+  }, [value, isWhole])
   const best = shown.JSON !== null ? 'JSON' : shown.Text !== null ? 'Text' : 'Bytes'
   const form = chosen !== null && shown[chosen] !== null ? chosen : best
   return (
@@ -83,6 +113,7 @@ function Value(props: { readonly entry: ShownEntry; readonly children: JSX.Eleme
       <p class="soft">
         {size(length)} · version {version} · revision {modRevision}, created at {createRevision}
         {lease !== null && ` · lease ${lease}`}
+        {expiresAt !== null && ` · ${expiryText(expiresAt)} (${time(expiresAt)})`}
       </p>
       <div class="tools">
         <div class="switch" role="group" aria-label="Form of the value">
@@ -104,33 +135,44 @@ function Value(props: { readonly entry: ShownEntry; readonly children: JSX.Eleme
       <pre class="value" tabIndex={0}>
         <Text of={shown[form] ?? ''} hasLines />
       </pre>
-      {length > shownBytesMax && <p class="soft">These are the first {size(shownBytesMax)}.</p>}
+      {length > shownBytesMax && !isWhole && (
+        <p class="soft">
+          These are the first {size(shownBytesMax)}.{' '}
+          <button type="button" class="link" onClick={() => setWhole(true)}>
+            Show all {size(length)}
+          </button>
+        </p>
+      )}
     </>
   )
 }
 
 interface EditorProps {
   readonly name: string
-  readonly old: ShownEntry
+  readonly edit: Edit
   readonly now: ShownEntry | null | undefined
-  readonly onEnd: () => void
+  /** Null closes the editor. */
+  readonly onChange: (edit: Edit | null) => void
 }
 
 /** Edits a value. A value with control characters is edited in hexadecimal, to preserve them. */
-function Editor({ name, old, now, onEnd }: EditorProps): JSX.Element {
+function Editor({ name, edit, now, onChange }: EditorProps): JSX.Element {
+  const { old } = edit
+  const onEnd = (): void => onChange(null)
   const { isText, first } = useMemo(() => {
     const bytes = bytesOf(old.value)
     const text = textOf(bytes)
     const isText = text !== null && !/(?![\n\t])\p{Cc}/u.test(text)
     return { isText, first: isText ? text : hexOf(bytes) }
   }, [old])
-  const [text, setText] = useState(first)
+  const text = edit.text ?? first
   const field = useRef<HTMLTextAreaElement>(null)
   useEffect(() => field.current?.focus(), [])
   const value = isText ? new TextEncoder().encode(text) : bytesOfHex(text)
   const wasJson = useMemo(() => isJson(bytesOf(old.value)), [old])
   const hints = [
-    now !== undefined && now?.modRevision !== old.modRevision && 'The key has changed meanwhile.',
+    now === null && 'The key was deleted meanwhile.',
+    now && now.modRevision !== old.modRevision && 'The key has changed meanwhile.',
     value === null && 'Each byte needs two hexadecimal digits.',
     wasJson && value !== null && !isJson(value) && 'The value is no longer JSON.',
   ]
@@ -144,7 +186,7 @@ function Editor({ name, old, now, onEnd }: EditorProps): JSX.Element {
         autocapitalize="off"
         spellcheck={false}
         value={text}
-        onInput={({ currentTarget }) => setText(currentTarget.value)}
+        onInput={({ currentTarget }) => onChange({ old, text: currentTarget.value })}
       />
       <div class="tools">
         <span class="flag" role="status">

@@ -5,9 +5,9 @@ import { useEffect, useRef, useState } from 'preact/hooks'
 import { base64Of, bytesOf, textOf } from './bytes.ts'
 import { useLive } from './connection.ts'
 import { size } from './format.ts'
-import { KeyPanel } from './key-panel.tsx'
+import { expiryText, hasUnsavedEdit, KeyPanel } from './key-panel.tsx'
 import { NewKey } from './new-key.tsx'
-import { KeyName, Placeholder, ValuePreview } from './parts.tsx'
+import { LinkText, Placeholder, ValuePreview } from './parts.tsx'
 import { linkTo, place } from './place.ts'
 
 export function Keys(): JSX.Element {
@@ -47,11 +47,11 @@ export function Keys(): JSX.Element {
 }
 
 function PrefixField({ onAdd }: { readonly onAdd: () => void }): JSX.Element {
-  const { prefix } = place.value
+  const { prefix, key } = place.value
   const onInput = ({ currentTarget }: { readonly currentTarget: HTMLInputElement }): void => {
     const typed = base64Of(new TextEncoder().encode(currentTarget.value))
-    history.replaceState(null, '', linkTo({ view: 'keys', prefix: typed }))
-    place.value = { view: 'keys', prefix: typed, from: '', key: '' }
+    history.replaceState(null, '', linkTo({ view: 'keys', prefix: typed, key }))
+    place.value = { view: 'keys', prefix: typed, from: '', key }
   }
   const parent = btoa(atob(prefix).replace(/[^/]*\/?$/, ''))
   return (
@@ -80,16 +80,13 @@ function PrefixField({ onAdd }: { readonly onAdd: () => void }): JSX.Element {
 function Rows({ page }: { readonly page: KeyPage }): JSX.Element {
   const { prefix, from, key: selected } = place.value
   if (page.rows.length === 0) {
-    return (
-      <p class="box empty">
-        {prefix === '' ? 'The store has no keys.' : 'No key has this prefix.'}
-      </p>
-    )
+    const none = prefix === '' ? 'The store has no keys.' : 'No key has this prefix.'
+    return <p class="box empty">{from === '' ? none : 'There are no more keys.'}</p>
   }
   const folderLength = atob(prefix).lastIndexOf('/') + 1
   return (
     <ul class="box rows">
-      {page.rows.map(({ key, value }) => (
+      {page.rows.map(({ key, value, expiresAt }) => (
         <li key={key}>
           <a
             href={linkTo(
@@ -99,9 +96,13 @@ function Rows({ page }: { readonly page: KeyPage }): JSX.Element {
             aria-current={value !== null && key === selected}
           >
             <span>
-              <KeyName of={btoa(atob(key).slice(folderLength)) || key} />
+              <LinkText of={btoa(atob(key).slice(folderLength)) || key} />
             </span>
-            <span class="soft">{value && <ValuePreview of={value} />}</span>
+            <span class="soft">
+              {value && hasUnsavedEdit(key) && <span class="state late">unsaved edit</span>}
+              {expiresAt !== null && <span class="state">{expiryText(expiresAt)}</span>}
+              {value && <ValuePreview of={value} />}
+            </span>
             <small>{value ? size(value.size) : '›'}</small>
           </a>
         </li>

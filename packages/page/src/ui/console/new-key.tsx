@@ -1,14 +1,20 @@
 /** The form for a new key. */
 import type { JSX } from 'preact'
-import { useEffect, useRef, useState } from 'preact/hooks'
-import { ActionButton, addKeyAction } from './actions.tsx'
+import { useEffect, useRef } from 'preact/hooks'
+import { addKeyAction } from './actions.tsx'
 import { base64Of, bytesOf, isJson, textOf } from './bytes.ts'
+import { ActionButton } from './confirmation.tsx'
 import { isCurrent } from './connection.ts'
+import { draftOf } from './drafts.ts'
 import { linkToKey, place } from './place.ts'
 
-export function NewKey({ onEnd }: { readonly onEnd: () => void }): JSX.Element {
-  const [name, setName] = useState(textOf(bytesOf(place.value.prefix)) ?? '')
-  const [text, setText] = useState('')
+export function NewKey(props: { readonly onEnd: () => void }): JSX.Element {
+  const [draft, setDraft] = draftOf<{ name: string; text: string }>('new key')
+  const { name, text } = draft ?? { name: textOf(bytesOf(place.value.prefix)) ?? '', text: '' }
+  const onEnd = (): void => {
+    setDraft(null)
+    props.onEnd()
+  }
   const field = useRef<HTMLInputElement>(null)
   useEffect(() => field.current?.focus(), [])
   const key = base64Of(new TextEncoder().encode(name))
@@ -28,7 +34,7 @@ export function NewKey({ onEnd }: { readonly onEnd: () => void }): JSX.Element {
         autocapitalize="off"
         spellcheck={false}
         value={name}
-        onInput={({ currentTarget }) => setName(currentTarget.value)}
+        onInput={({ currentTarget }) => setDraft({ name: currentTarget.value, text })}
       />
       <textarea
         class="value"
@@ -38,7 +44,7 @@ export function NewKey({ onEnd }: { readonly onEnd: () => void }): JSX.Element {
         autocapitalize="off"
         spellcheck={false}
         value={text}
-        onInput={({ currentTarget }) => setText(currentTarget.value)}
+        onInput={({ currentTarget }) => setDraft({ name, text: currentTarget.value })}
       />
       <div class="tools">
         <span class="flag" role="status">

@@ -1,14 +1,15 @@
 /** The first view: the members, the plots of the last minutes, and the events. */
 import type { Health, MemberRow } from '@kontiki/server/internal/console/messages.js'
 import type { ComponentChildren, JSX } from 'preact'
-import { ActionButton, backupAction, transferAction } from './actions.tsx'
-import { hasPort } from './connection.ts'
+import { backupAction, transferAction } from './actions.tsx'
+import { ActionButton } from './confirmation.tsx'
+import { hasPort, isCurrent } from './connection.ts'
 import { count, date, duration, milliseconds, size, time } from './format.ts'
 import { Table } from './parts.tsx'
 import { minutesCovered, Plot } from './plot.tsx'
 
 export function Overview({ health }: { readonly health: Health }): JSX.Element {
-  const { members, store, events } = health
+  const { members, store } = health
   const rows = members.map((member) => ({
     id: member.id,
     class: member.unreachableSince === null ? '' : 'unreachable',
@@ -22,7 +23,7 @@ export function Overview({ health }: { readonly health: Health }): JSX.Element {
       <div class="heading">
         <h2>Members</h2>
         {store !== null && health.isRoot && hasPort.value && (
-          <ActionButton action={() => backupAction(store.bytes)}>Backup…</ActionButton>
+          <ActionButton action={() => backupAction(health)}>Backup…</ActionButton>
         )}
       </div>
       <Table name="Members" rows={rows} />
@@ -53,11 +54,23 @@ export function Overview({ health }: { readonly health: Health }): JSX.Element {
         {store !== null && (
           <Plot of={health} field="bytes" title="Size" format={size} limit={store.quotaBytes}>
             {Math.round((100 * store.bytes) / store.quotaBytes)} % of {size(store.quotaBytes)}
-            {` · ${count(store.keys)} keys`}
+            {` · ${count(store.keys)} ${store.keys === 1 ? 'key' : 'keys'}`}
+            {!isCurrent.value && ` in the old copy on ${health.server}`}
           </Plot>
         )}
+        {store === null && (
+          <p class="box empty">The size is unknown until this member can use its copy.</p>
+        )}
       </div>
-      <h2>Events</h2>
+      <Events of={health} />
+    </>
+  )
+}
+
+function Events({ of: { events, hasEarlierEvents } }: { readonly of: Health }): JSX.Element {
+  return (
+    <>
+      <h2>{hasEarlierEvents ? `The latest ${events.length} events` : 'Events'}</h2>
       {/* biome-ignore lint/a11y/noNoninteractiveTabindex: the keyboard must scroll the list. */}
       <ol class="box events" aria-label="Events" tabIndex={0}>
         {events.map(({ at, server, text }) => (
@@ -102,7 +115,11 @@ function cellsOf(member: MemberRow, health: Health): Record<string, ComponentChi
       </>
     ),
     Lag:
-      lag === null ? 'unknown' : marked(isLagging, lag === 1 ? '1 entry' : `${count(lag)} entries`),
+      lag === null
+        ? member.isRemoved
+          ? '–'
+          : 'unknown'
+        : marked(isLagging, lag === 1 ? '1 entry' : `${count(lag)} entries`),
     'Round trip':
       id === health.server ? 'local' : roundTripMs === null ? '–' : milliseconds(roundTripMs),
     Disk: known(marked(figures?.disk !== 'well', diskTexts[figures?.disk ?? 'well'])),

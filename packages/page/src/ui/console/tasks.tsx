@@ -1,10 +1,11 @@
 /** The view of scheduled tasks: when each runs, and how its last run has ended. */
 import type { TaskRow } from '@kontiki/server/internal/console/messages.js'
 import type { JSX } from 'preact'
-import { ActionButton, runTaskAction } from './actions.tsx'
+import { runTaskAction } from './actions.tsx'
+import { ActionButton } from './confirmation.tsx'
 import { health, isCurrent, useLive } from './connection.ts'
 import { count, duration, time } from './format.ts'
-import { InstanceName, Placeholder, Table, Text } from './parts.tsx'
+import { InstanceName, Placeholder, RolesNote, Table, Text } from './parts.tsx'
 
 export function Tasks(): JSX.Element {
   const live = useLive('tasks', {})
@@ -45,6 +46,7 @@ export function Tasks(): JSX.Element {
         </p>
       )}
       {!live.answer.isComplete && <p class="soft">Only the first 2,000 keys of tasks are read.</p>}
+      <RolesNote of="tasks" />
     </>
   )
 }
@@ -111,6 +113,9 @@ function LastRun({ of: { last }, now }: CellProps): JSX.Element {
   )
 }
 
+/** A task stores this many characters of its result or error, and then an ellipsis. */
+const storedLengthMax = 500
+
 const outcomes = {
   ok: ['succeeded', ''],
   failed: ['failed', ''],
@@ -132,6 +137,9 @@ function Result({ of: { last, failures } }: Pick<CellProps, 'of'>): JSX.Element 
         <small>{explanation}</small>
       ) : (
         text !== '' && <Text of={text} hasLines />
+      )}
+      {text.length >= storedLengthMax && text.endsWith('…') && (
+        <small>The task stores only the first {storedLengthMax} characters.</small>
       )}
     </div>
   )
