@@ -43,7 +43,7 @@ export const mutantsOfSlowness = [
     replace: '    if (now >= until) return false\n',
     by: '    if (now >= Math.min(until, sentAt + timeoutMs)) return false\n',
     bug: 'a client gives up a server to which its large request is still on its way',
-    overrides: members,
+    tests: ['packages/kontiki/test/client/slow-links.test.ts'],
   },
   {
     name: 'own-close-is-a-death',
