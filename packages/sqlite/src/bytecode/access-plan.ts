@@ -5,7 +5,8 @@
  * empty the page cache of the server's connection.
  *
  * A scan or an open range counts as a search for all rows. Neither `LIMIT` nor a condition that the
- * index does not cover lowers the count. A statement with one of these cannot be measured:
+ * index does not cover lowers the count: `metered-queries.ts` handles such queries. A statement
+ * with one of these cannot be measured:
  *
  * - a trigger, a change of a parent key, or a cascade through a key of several columns
  * - an index on an expression, or an `OR` across several indexes

@@ -23,6 +23,7 @@ const snippetStepsMax = 4_000_000
 
 /** Matches a string (group 1) or a word (group 2) of a query, and a following mark (group 3). */
 const phrasePattern = /(?:"((?:[^"]|"")*)"|([\w\cZ\x80-\uffff]+))\s*([*:(])?/g
+const defaultTokenizer = 'unicode61'
 const operators = /^(AND|OR|NOT)$/
 
 /** Returns whether the search of a query does little work with these values. */
@@ -55,7 +56,7 @@ export function prepareSearchCheck(
   const pages = new SearchPages(name, schema)
   const matches = schema.prepare(matchesSql(name, Number(column), options, schema))
   const hasSnippet = program.some(({ p4 }) => p4.startsWith('snippet('))
-  const tokenizer = options.get('tokenize')?.text ?? 'unicode61'
+  const tokenizer = options.get('tokenize')?.text ?? defaultTokenizer
   return (values) => {
     const text = textOf(query, values)
     if (text.length > queryLengthMax) return false
@@ -136,6 +137,10 @@ export class Tokenizers {
 
   /** `tokenizer` is the value of a table's option `tokenize`, as written. */
   split(tokenizer: string, text: string): Uint8Array[] {
+    // The usual case needs no table, which takes longer than a short search.
+    if (tokenizer === defaultTokenizer && /^[a-z\d]+$/i.test(text)) {
+      return [Buffer.from(text.toLowerCase())]
+    }
     return memoized(this.#splitters, tokenizer, () => this.#createSplitter(tokenizer))(text)
   }
 

@@ -272,7 +272,7 @@ test.each(
 
 test('a large scan and a join without an index go to helpers', async () => {
   const counts = await countSlowPaths((db) => ({
-    scan: () => db.all('SELECT * FROM User WHERE visits = 1'),
+    scan: () => db.all('SELECT a.id FROM User a, User b WHERE a.visits > b.visits'),
     join: () =>
       db.run(
         `UPDATE User SET visits = (SELECT count(*) FROM Post WHERE Post.id + 0 = User.id)

@@ -271,7 +271,7 @@ describe('limits', () => {
       'SELECT count(*) FROM t',
       'UPDATE t SET x = x WHERE x > 5',
       'CREATE INDEX i ON t (x)',
-      "SELECT x LIKE '%aaab' FROM t WHERE id = 1",
+      "SELECT instr(x, 'aaab') FROM t WHERE id = 1",
       'SELECT length(zeroblob(10))',
       'WITH v(x) AS (VALUES (1), (2)) SELECT count(*) FROM v a, v b',
       `INSERT OR IGNORE INTO t (x) VALUES ${new Array(2000).fill('(1)')}`,

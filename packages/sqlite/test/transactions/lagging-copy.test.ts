@@ -52,7 +52,7 @@ test('a transaction does not repeat a slow statement in order to return', async 
   const { leader, db, catchUp, localSteps } = await open()
   leader.slowDownTrials()
   await using tx = await db.begin({ timeoutMs: 1000 })
-  await tx.exec("SELECT 'takes 600 ms' LIKE 'a'")
+  await tx.exec("SELECT instr('takes 600 ms', 'a')")
   await catchUp()
   await tx.get(all)
   expect(localSteps()).toBe(0)
