@@ -90,8 +90,8 @@ export const mutantsOfTransactions = [
   {
     name: 'counter-keeps-its-trial-value',
     file: `${sqlite}/engine/transaction-commands.ts`,
-    replace: 'return [[position, changes, rowid, digest]]',
-    by: 'return []',
+    replace: 'corrections.push(correctionOf(',
+    by: 'void (correctionOf(',
     bug: 'after the commit, lastInsertRowid names the row of another write',
     tests,
   },

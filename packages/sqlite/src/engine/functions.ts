@@ -30,6 +30,9 @@ export const timeArgumentPositions: Readonly<Record<string, readonly number[]>> 
   timediff: [0, 1],
 }
 
+/** A statement of a transaction has the ticket as its seed. A string counts as its UTF-8. */
+type Origin = Omit<Entry, 'seed'> & { readonly seed: Uint8Array | string }
+
 export class Functions {
   readonly version: string
   /** The rows that the recursions of the running statement may still produce. */
@@ -42,7 +45,7 @@ export class Functions {
   readonly #plainConnection: Driver
   readonly #builtInCalls = new Map<string, Prepared>()
   /** The log entry of the running write; null in a query. */
-  #entry: Entry | null = null
+  #entry: Origin | null = null
   #dateMs: number | null = null
   /** The seed of the random functions; null if they use this server's own randomness. */
   #seed: Uint8Array | string | null = null
@@ -74,7 +77,7 @@ export class Functions {
   }
 
   /** Sets the time and random seed for the next write or query. Only simulations pass `seed`. */
-  begin(entry: Entry | null, dateMs: number | null = entry?.dateMs ?? null, seed?: string): void {
+  begin(entry: Origin | null, dateMs: number | null = entry?.dateMs ?? null, seed?: string): void {
     this.#seed = entry?.seed ?? seed ?? null
     this.#entry = entry
     this.#dateMs = dateMs
