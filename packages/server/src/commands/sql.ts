@@ -14,6 +14,7 @@ import {
   malformed,
   requotedSchema,
   ShellSession,
+  type StatementToRun,
   terminated,
   withServerAdvice,
 } from '@kontiki/sqlite/internal'
@@ -239,28 +240,63 @@ async function runScript(shell: Shell, text: string | undefined): Promise<void> 
   const { db, session, flags } = shell
   const input = text === undefined ? process.stdin : Readable.from([Buffer.from(text)])
   const hasLines = text === undefined || text.trim().includes('\n')
-  let place = ''
+  /** The statements that have been read, and have not succeeded yet. */
+  const pending: StatementToRun[] = []
   try {
-    for await (const { sql, line, recover } of loadLeadingDump(db, readScript(input))) {
+    for await (const statement of loadLeadingDump(db, readScript(input))) {
+      const { sql, joinsNext } = statement
       if (sql === '.quit') break
-      if (hasLines) place = `line ${line}: `
+      pending.push(statement)
+      if (joinsNext) continue
       if (text !== undefined) checkTypedText(sql)
       checkSpaces(sql)
-      await execute(shell, sql).catch(async (error: unknown) => {
+      const running =
+        pending.length > 1 ? executeChanges(session, pending, flags) : execute(shell, sql)
+      await running.catch(async (error: unknown) => {
+        const recover = pending[0]?.recover
         if (recover === undefined) throw error
         await session.execute('ROLLBACK')
         await recover(error)
       })
-      place = ''
+      pending.length = 0
     }
     if (session.inTransaction) throw new Error(noCommitMessage)
   } catch (error) {
     if (error instanceof Interrupted) throw error
+    const place = hasLines && pending[0] ? `line ${pending[0].line}: ` : ''
     complain('kontiki sql', place + problemOf(error, flags))
     process.exitCode = 1
   } finally {
     input.destroy()
   }
+}
+
+/** Sends statements together, and removes those that succeed from the list. */
+async function executeChanges(
+  session: ShellSession,
+  statements: StatementToRun[],
+  { json }: SqlFlags,
+): Promise<void> {
+  const lines: string[] = []
+  let doneCount = 0
+  const flush = (): void => {
+    if (lines.length > 0) printLines(lines.splice(0))
+  }
+  const texts = statements.map(({ sql }) => sql)
+  try {
+    await session.executeChanges(texts, ({ changes }) => {
+      doneCount += 1
+      // One write for each line would take longer than the statements.
+      if (!json && lines.push(changesLine(changes)) === 1) setImmediate(flush)
+    })
+  } finally {
+    flush()
+    statements.splice(0, doneCount)
+  }
+}
+
+function changesLine(changes: number): string {
+  return `changed rows: ${changes}`
 }
 
 /** Runs the interactive prompt. An error discards the rest of the line. */
@@ -353,7 +389,7 @@ async function execute(
       titles,
       rows.map((row) => row.map((value) => printable(textOf(value)))),
     )
-  } else lines = [`changed rows: ${changes}`]
+  } else lines = [changesLine(changes)]
   if (lines.length > 0) printLines(lines)
 }
 

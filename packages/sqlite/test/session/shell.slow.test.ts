@@ -76,6 +76,34 @@ test('an error names its line, and text in another encoding is not stored', asyn
   expect(await rows('SELECT name FROM people')).toEqual([['Müller']])
 })
 
+test.for([
+  { start: '', keptCount: 3000 },
+  { start: 'BEGIN;', keptCount: 0 },
+])('a long script after "$start" stops in the line of its error', async (given) => {
+  const { shell, rows } = await start(['CREATE TABLE t (id INTEGER PRIMARY KEY)'])
+  const inserts = (from: number): string =>
+    Array.from({ length: 1500 }, (_, i) => `INSERT INTO t VALUES (${from + i});\n`).join('')
+  const between = 'DELETE FROM t WHERE id < 0; SELECT max(id) FROM t;\n'
+  const script = given.start + inserts(0) + between + inserts(1500) + inserts(2999)
+  const ended = await shell(script)
+  expect(ended).toMatchObject(failure(/^kontiki sql: line 3002: UNIQUE constraint failed/))
+  const changed = '(changed rows: 1\n){1500}'
+  expect(ended.stdout).toMatch(RegExp(`changed rows: 0\n[^c]*1499\\s*\n${changed}$`))
+  expect(ended.stdout.match(/changed rows: 1\n/g)).toHaveLength(3000)
+  expect(await rows('SELECT count(*) FROM t')).toEqual([[given.keptCount]])
+})
+
+test('a script gets the output of its changes before it sends more', async () => {
+  const { startShell } = await start(['CREATE TABLE t (id)'])
+  const program = startShell()
+  let output = ''
+  program.child.stdout?.on('data', (part) => (output += part))
+  program.child.stdin?.write(`BEGIN TRANSACTION;\n${'INSERT INTO t VALUES (1);\n'.repeat(3)}`)
+  await vi.waitFor(() => expect(output.match(/changed rows: 1/g)).toHaveLength(3), 60_000)
+  program.child.stdin?.end('COMMIT;\n')
+  expect(await program.end(60_000)).toMatchObject({ status: 0 })
+})
+
 test('a script rebuilds a table in a transaction, and an error rolls that back', async () => {
   const { shell, rows } = await start([
     `CREATE TABLE users (id INTEGER PRIMARY KEY, age); INSERT INTO users VALUES (1, 36);
