@@ -441,6 +441,15 @@ test('a command goes to the selected one of two leaders, and stays as it was typ
   await page.close()
 })
 
+test('the state of a server names the entries that it omits', async () => {
+  const actions = ['400ms:propose 2 "x=1"', '600ms:snapshot 2', '700ms:crash 2; restart 2']
+  const page = await open(`#servers-3&do=${actions.map(encodeURIComponent).join('&do=')}&at=1500`)
+  await page.waitForSelector(at('1.500'))
+  await page.click('.server >> nth=1')
+  await page.waitForSelector('.panel >> text=(without entries 1 to 2)')
+  await page.close()
+})
+
 test('the keyboard focus stays in the page when another situation is chosen', async () => {
   const page = await open('#first-election&at=81.841')
   await page.waitForSelector('.end')
