@@ -77,7 +77,7 @@ export function programsOf(
   driver: Explainer,
   sql: string,
   values: readonly Value[],
-  tables: Map<number, string>,
+  tables: Pick<Map<number, string>, 'get'>,
 ): Instruction[][] {
   const programs: Instruction[][] = []
   for (const [at, opcode, p1, p2, p3, p4] of driver.prepare(`EXPLAIN ${sql}`).all(...values)) {

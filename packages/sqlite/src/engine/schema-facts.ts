@@ -62,6 +62,7 @@ const foreignKeysQuery = `SELECT key."table", s.name, key."from", key."to", key.
 export class SchemaFacts {
   readonly prepare: (sql: string) => Prepared
   readonly #tables = new Map<string, TableFacts>()
+  readonly #tablesByRootPage = new Map<number, string | undefined>()
   readonly #indexes = new Map<string, IndexFacts | null>()
   readonly #childKeys = new Map<string, ForeignKey[]>()
   readonly #conditions = new Map<string, string[]>()
@@ -77,6 +78,17 @@ export class SchemaFacts {
 
   table(name: string): TableFacts {
     return memoized(this.#tables, name, () => this.#readTable(name))
+  }
+
+  /** Returns the table of a table's or an index's root page, which is negative if temporary. */
+  tableAt(rootPage: number): string | undefined {
+    // The first page is that of the schema itself, which has no row for it.
+    if (Math.abs(rootPage) > 1 && !this.#tablesByRootPage.has(rootPage)) {
+      const schema = rootPage < 0 ? 'sqlite_temp_schema' : 'sqlite_schema'
+      const query = this.prepare(`SELECT tbl_name FROM ${schema} WHERE rootpage = ?`)
+      this.#tablesByRootPage.set(rootPage, query.get(Math.abs(rootPage))?.[0]?.toString())
+    }
+    return this.#tablesByRootPage.get(rootPage)
   }
 
   /** Returns null for a table. */
