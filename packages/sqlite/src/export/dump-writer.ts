@@ -8,7 +8,7 @@ import {
   exactLiteralOf,
   mayBeInexact,
   plainColumn,
-  plainLiteralOf,
+  plainLiteralsOf,
   quotedText,
 } from './literals.ts'
 
@@ -110,7 +110,7 @@ function* insertsOf(file: Driver, table: string, rowid: string | undefined): Gen
     for (const row of file.prepare(`SELECT ${columns.map(plainColumn)} ${source}`).iterate()) {
       isComplete = !row.some(mayBeInexact)
       if (!isComplete) break
-      yield `INSERT INTO ${target} VALUES(${row.map(plainLiteralOf).join()});`
+      yield `INSERT INTO ${target} VALUES(${plainLiteralsOf(row)});`
       count += 1
     }
     if (isComplete) return

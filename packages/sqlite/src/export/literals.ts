@@ -4,7 +4,7 @@ import { isBytes } from 'kontiki/internal/base/realms.js'
 import type { SqlValue } from '../engine/values.ts'
 
 /**
- * Returns the expression that reads a column of a UTF-8 database for {@link plainLiteralOf}. A
+ * Returns the expression that reads a column of a UTF-8 database for {@link plainLiteralsOf}. A
  * driver may cut a string at a NUL, so such text is returned like invalid UTF-8.
  */
 export function plainColumn(column: string): string {
@@ -17,7 +17,14 @@ export function mayBeInexact(value: SqlValue): boolean {
   return typeof value === 'string' && value.includes('\ufffd')
 }
 
-export function plainLiteralOf(value: SqlValue): string {
+/** Returns the SQL for a row of {@link plainColumn}. Unlike `join`, this copies no text. */
+export function plainLiteralsOf(row: readonly SqlValue[]): string {
+  let list = ''
+  for (const value of row) list += (list === '' ? '' : ',') + plainLiteralOf(value)
+  return list
+}
+
+function plainLiteralOf(value: SqlValue): string {
   if (typeof value === 'string') return textLiteral(value)
   if (typeof value === 'bigint') return String(value)
   if (typeof value === 'number') return realLiteral(value)
@@ -50,7 +57,8 @@ function bufferOf(bytes: Uint8Array): Buffer {
 }
 
 export function quotedText(text: string): string {
-  return `'${text.replaceAll("'", "''")}'`
+  // The search alone is much quicker, and most values have no quote.
+  return `'${text.includes("'") ? text.replaceAll("'", "''") : text}'`
 }
 
 /** SQLite 3.40 misreads some numbers below 1e-288, so they are written as an exact quotient. */
