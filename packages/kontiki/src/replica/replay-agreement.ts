@@ -39,7 +39,8 @@ export class ReplayAgreement {
 
   /**
    * Returns the voters whose binding records rule out a majority for this server's state of one
-   * state machine; none if a majority may have that state. One voter never outvotes another.
+   * state machine; none if a majority may have that state. Of two voters that differ, neither has
+   * a majority. That counts only if both records are binding, so that no older difference does.
    */
   votersAgainst(index: LogIndex, key: number): ServerId[] {
     const { id, configuration } = this.#state
@@ -51,7 +52,8 @@ export class ReplayAgreement {
       const record = all?.get(voter)
       return record?.isBinding === true && (record.states.get(key) ?? own) !== own
     })
-    if (against.length === 1 && voters.includes(id)) return []
+    const isBindingPair = voters.length === 2 && all?.get(id)?.isBinding === true
+    if (against.length === 1 && voters.includes(id) && !isBindingPair) return []
     const rest = new Set(voters.filter((voter) => !against.includes(voter)))
     return hasQuorum(configuration, rest) ? [] : against
   }

@@ -31,10 +31,6 @@ test.each([
   expect(stopped()).toBe('')
 })
 
-test('one of two voters does not stop the other', async () => {
-  expect((await run(differingOn('a'), 'ab')).stopped()).toBe('')
-})
-
 test('a member that differs while another is down stops when that one returns', async () => {
   const { cluster, add, close, open } = await start(differingOn('a'))
   const roles = () => [...cluster.running].filter(([, one]) => one.status().role === 'stopped')
@@ -45,10 +41,10 @@ test('a member that differs while another is down stops when that one returns', 
   expect(roles().map(([id]) => id)).toEqual(['a'])
 })
 
-test('members that all differ stop, and run again once that is accepted', async () => {
-  const program = differingOn('abc')
-  const { add, total, restart, stopped } = await run(program)
-  expect(stopped()).toBe('abc')
+test.each(['ab', 'abc'])('%s all differ and stop, until that is accepted', async (ids) => {
+  const program = differingOn(ids)
+  const { add, total, restart, stopped } = await run(program, ids)
+  expect(stopped()).toBe(ids)
   expect(await restart({ ...program, snapshots: { acceptChangedReplay: true } })).toBe('serves')
   // As after an upgrade, the difference is older than any binding record.
   expect(await restart(program)).toBe('serves')
