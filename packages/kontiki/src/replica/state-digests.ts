@@ -112,6 +112,11 @@ export class Digests {
     return this.#origin
   }
 
+  /** Whether this server leads, and has last found that no digest has a majority. */
+  get isUndecided(): boolean {
+    return this.#undecidedSplit !== '' && this.#parts.state.role.kind === 'leader'
+  }
+
   /** Forgets the digests of the former state, which a snapshot has replaced. */
   restored(origin: ServerId): void {
     this.#ownDigests.clear()

@@ -99,6 +99,8 @@ export interface ServerStatus {
   readonly notCurrent?: string
   /** True until the replay after a restart has passed its check, and then absent. */
   readonly checksReplay?: boolean
+  /** @internal True on a leader while the voters' results differ, and none has a majority. */
+  readonly resultsDiffer?: boolean
   /** The other members that do not answer this server. Absent if there are none. */
   readonly missingMembers?: readonly ServerId[]
   /**

@@ -15,6 +15,7 @@ import { repeat } from '../engine/runtime.ts'
 import { memoized } from '../engine/sql-text.ts'
 import { decode, decodeResponse, encode, type PackedTable } from '../engine/values.ts'
 import { type DatabaseFile, queryTimeoutMsMax } from './database-file.ts'
+import { keepSettlingDisputes } from './disputes.ts'
 import { IndependentCopies } from './independent-copies.ts'
 import { findIntactCopies } from './intact-copies.ts'
 
@@ -83,6 +84,7 @@ export function startComparisons(
     )
   }
   keepComparing(calls, server, file)
+  keepSettlingDisputes(calls, server, file)
   return keepAnnouncingBuild(calls, server, file)
 }
 

@@ -1,0 +1,99 @@
+/** Members whose rows differ without a majority, in simulated time. */
+import type { DiskCalls, DiskMember } from 'kontiki'
+import { beforeEach, expect, test } from 'vitest'
+import { disputeReportId, uncompared } from '../../src/engine/dispute.ts'
+import { revision6 } from '../../src/engine/features.ts'
+import { decode, encode } from '../../src/engine/values.ts'
+import type { Transaction } from '../../src/index.ts'
+import type { DatabaseFile } from '../../src/member/database-file.ts'
+import { keepSettlingDisputes } from '../../src/member/disputes.ts'
+import { SimulatedClock } from '../clock.ts'
+import { newFolder } from '../copy.ts'
+import { requireDriver, SimulatedCopy } from '../transactions/simulated.ts'
+
+beforeEach(requireDriver)
+
+const insert = 'INSERT INTO t VALUES (1)'
+const slowQuery = "SELECT count(*) FROM t WHERE x LIKE '%1'"
+
+test('a dispute refuses each statement, also after a restart, until it ends', async () => {
+  const folder = newFolder()
+  const definition = { procedures: { add: { 1: (tx: Transaction) => tx.run(insert) } } }
+  const copy = new SimulatedCopy(definition, folder)
+  await copy.write('CREATE TABLE t (x)', insert)
+  const { db } = copy
+  const calls = [
+    () => db.get('SELECT 1'),
+    () => db.all(slowQuery),
+    () => db.run(insert),
+    () => db.call('add'),
+    () => db.transaction((tx) => tx.get(slowQuery)),
+  ]
+  for (const call of calls) await call()
+  const refusal = { code: 'DIVERGED', message: expect.stringContaining('a against b') }
+  await copy.propose(['report', disputeReportId, 'a', 'a against b', '[]'])
+  for (const call of calls) await expect(call()).rejects.toMatchObject(refusal)
+  await copy.propose(['report', disputeReportId, 'a', '', '[]'])
+  for (const call of calls) await call()
+  expect(await copy.rows(slowQuery)).toEqual([[5]])
+  await copy.propose(['report', disputeReportId, 'a', 'a against b', '[]'])
+  await copy.file.close()
+  const restarted = new SimulatedCopy(definition, folder)
+  await expect(restarted.db.get('SELECT 1')).rejects.toMatchObject(refusal)
+})
+
+test.each([
+  ['new', '', null],
+  ['upgraded from the last release', uncompared, [revision6]],
+  ['upgraded from an older one', uncompared, [revision6, 'revision-5', 'revision-4']],
+])('a database that is %s begins with the dispute "%s"', async (_, dispute, missing) => {
+  const copy = new SimulatedCopy()
+  const all = copy.features
+  copy.features = all.filter((name) => !missing?.includes(name))
+  await copy.write('CREATE TABLE t (x)')
+  copy.features = all
+  await copy.write(insert)
+  expect([copy.file.dispute(), await copy.rows(slowQuery)]).toEqual([dispute, [[1]]])
+})
+
+/** Returns the dispute after a minute. Each letter of `sums` is one voter's; `-` is no report. */
+async function disputeAfter(first: string, sums: string, resultsDiffer = true): Promise<string> {
+  const clock = new SimulatedClock()
+  const voters = [...'abc'].slice(0, sums.length)
+  const reports = new Map(voters.map((id, at) => [id, sums[at]]))
+  for (const [id, sum] of reports) if (sum === '-') reports.delete(id)
+  let dispute = first
+  const propose = async (command: Uint8Array): Promise<Uint8Array> => {
+    const [kind, , , verdict] = decode(command) as string[]
+    if (kind === 'report') dispute = verdict as string
+    return encode([['', null]])
+  }
+  const server = { id: 'a', on() {}, status: () => ({ role: 'leader', voters, resultsDiffer }) }
+  const file = {
+    runtime: clock,
+    requests: { lock: { isExclusive: false, transactionMs: 0 } },
+    reports: () => reports,
+    dispute: () => dispute,
+  }
+  keepSettlingDisputes(
+    { propose } as DiskCalls,
+    server as unknown as DiskMember['server'],
+    file as unknown as DatabaseFile,
+  )
+  await clock.sleep(60_000)
+  return dispute
+}
+
+test.each([
+  ['three that differ are in dispute', '', 'xyz', 'a against b against c'],
+  ['two that differ are in dispute', '', 'xy', 'a against b'],
+  ['one that differs stops no other', '', 'xyy', ''],
+  ['equal rows with different results are not in dispute', '', 'xxx', ''],
+  ['a voter that is down may be on either side', '', 'xy-', ''],
+  ['a difference from before the upgrade is no dispute', uncompared, 'xyz', uncompared],
+  ['an agreement after the upgrade makes disputes possible', uncompared, 'xxx', ''],
+  ['a majority ends a dispute', 'a against b against c', 'xx-', ''],
+  ['a missing voter ends no dispute', 'a against b', 'x-', 'a against b'],
+])('%s', async (_, first, sums, last) => {
+  expect(await disputeAfter(first, sums, first === '')).toBe(last)
+})
