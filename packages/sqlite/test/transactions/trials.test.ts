@@ -17,7 +17,7 @@ import { requireDriver, SimulatedCopy, untilTestEnds } from './simulated.ts'
 beforeEach(requireDriver)
 
 const insert = 'INSERT INTO t VALUES (NULL) RETURNING rowid'
-const taking = (ms: number) => `SELECT instr('takes ${ms} ms', 'a')`
+const taking = (ms: number) => `SELECT instr('takes ${ms} ms', 'z')`
 const fatal = (code: string, text: string) => ['fatal', code, expect.stringContaining(text), null]
 const rowsOf = (end: TrialEnd) => (end[0] === 'result' ? end[2][1] : end)
 
