@@ -69,7 +69,7 @@ export function testAtomicity(
     const step = (send: Send, isEntry = false) =>
       --stepsLeft === 0 ? fault(send, copy, isEntry) : send()
     const { query, propose } = copy.route
-    const isStep = (bytes: Uint8Array) => bytes.length > 0 && kindOf(bytes) === 'step'
+    const isStep = (bytes: Uint8Array) => bytes.length > 0 && /^steps?$/.test(`${kindOf(bytes)}`)
     const subject = await open(
       copy.connect({
         query: (...all) => (isStep(all[0]) ? step(() => query(...all)) : query(...all)),
