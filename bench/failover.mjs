@@ -72,14 +72,8 @@ async function measure(cluster, signal, count) {
 }
 
 async function startStore() {
-  const group = await Group.start(
-    'kv/process.mjs',
-    { payloadBytes: 16, options: {}, clients: 0 },
-    3,
-  )
-  const servers = Object.fromEntries(
-    group.ports.map((port, at) => [`s${at + 1}`, `127.0.0.1:${port}`]),
-  )
+  const group = await Group.start('failover/member.mjs', {})
+  const servers = Object.fromEntries(group.ports.map((port, at) => [`s${at}`, `127.0.0.1:${port}`]))
   const store = connectStore({ servers, timeoutMs: 30_000 })
   return {
     servers: group.members,

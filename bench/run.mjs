@@ -21,7 +21,6 @@ const benchmarks = {
   service: './dist/service.js',
   propose: './propose.mjs',
   hashicorp: './peers/hashicorp.mjs',
-  kv: './kv.mjs',
   etcd: './dist/etcd.js',
   redis: './dist/redis.js',
   queue: './dist/queue.js',
@@ -39,6 +38,7 @@ const benchmarks = {
   transactions: './dist/transactions.js',
   grpc: './grpc.mjs',
   failover: './failover.mjs',
+  sweep: './dist/sweep.js',
 }
 
 /** The systems of a benchmark that exports no `systemNames`. */
@@ -48,12 +48,15 @@ const usage = `usage: npm run bench -- [${Object.keys(benchmarks).join('|')}]...
   --in-flight LIST     concurrent operations in closed loops (1,32,256,1000)
   --payload BYTES      size of a command (256)
   --rounds N           runs of each benchmark, in turn, whose medians are printed
-                       (3; subscribers: 1); failover, size and stalls run once
+                       (3; subscribers, sweep: 1); failover, size and stalls run once
   --seconds S          duration of each measurement (3, after a second of warm-up;
                        etcd, queue, transactions: 2; redis: 1.5; broadcast: 2.5;
                        service: 5; dqlite: 1)
   --kinds LIST         requests of stalls, workloads of etcd, redis, queue, sqlite and dqlite,
-                       steps of size, parts of subscribers, or events of service --minutes
+                       steps of size, parts of subscribers, groups of sweep, or events of
+                       service --minutes
+  --scale FACTOR       sweep: multiplies the size of each group (1)
+  --members N          sweep: the members of a cluster, 1 or 3 (1)
   --rate N             service: offer N requests a second, and do not search for the highest rate;
                        subscribers: publish N messages a second (500)
   --subscriptions LIST subscribers: the numbers of subscriptions (10000,100000)
@@ -63,7 +66,8 @@ const usage = `usage: npm run bench -- [${Object.keys(benchmarks).join('|')}]...
   --values LIST        size: bytes of a value (500,5000)
   --systems LIST       the systems that a comparison measures (kontiki,etcd,redis,postgres);
                        service: kontiki,optimistic,peer,waiting-peer, and the last release, 0.10.0;
-                       transactions: kontiki,optimistic,postgres; dqlite: kontiki,dqlite
+                       transactions: kontiki,optimistic,postgres; dqlite: kontiki,dqlite;
+                       sweep: kontiki,peer
   --delay MS           etcd, redis, queue, broadcast, sqlite, transactions, service: the one-way
                        delay between two hosts (0)
   --tls                etcd: TLS with certificates on all connections
@@ -93,6 +97,8 @@ function readArguments() {
     minutes: { type: 'string' },
     seconds: { type: 'string' },
     kinds: { type: 'string' },
+    scale: { type: 'string', default: '1' },
+    members: { type: 'string', default: '1' },
     sizes: { type: 'string', default: '0.4,4' },
     values: { type: 'string', default: '500,5000' },
     subscriptions: { type: 'string', default: '10000,100000' },
@@ -151,6 +157,8 @@ const settings = {
   levels: values['in-flight'].split(',').map((text) => numberOf('in-flight', text, 100_000)),
   payloadBytes: numberOf('payload', values.payload, 1024 * 1024),
   kinds: values.kinds?.split(','),
+  scale: numberOf('scale', values.scale, 100),
+  members: Number(values.members),
   sizesGiB: values.sizes.split(',').map((text) => numberOf('sizes', text, 16)),
   valueBytes: values.values.split(',').map((text) => Math.ceil(numberOf('values', text, 2 ** 20))),
   subscriptionCounts: values.subscriptions
@@ -178,6 +186,7 @@ if (settings.kinds !== undefined) {
     fail(`${names.join(' or ')} has no kind ${kind}; use ${known.join(', ')}`)
   }
 }
+if (![1, 3].includes(settings.members)) fail(`--members must be 1 or 3; it is ${values.members}`)
 if (settings.minutes !== undefined && settings.rate === undefined) fail('--minutes needs --rate')
 if (settings.rate !== undefined && !names.includes('service') && !names.includes('subscribers')) {
   fail('only service and subscribers take --rate')
@@ -200,7 +209,7 @@ if (settings.node !== undefined && spawnSync(settings.node, ['--version']).statu
 }
 const { rounds } = settings
 const base = readyFiles()
-const baseline = values.baseline === undefined ? null : benchmarksOf(values.baseline)
+const baseline = values.baseline === undefined ? undefined : benchmarksOf(values.baseline)
 const delayed =
   settings.delayMs > 0
     ? (await import('./dist/delay.js')).delayedBy(settings.delayMs)
@@ -242,12 +251,12 @@ for (let round = 1; round <= rounds; round++) {
     const wanted = values.rounds === undefined ? (benchmark.roundsByDefault ?? rounds) : rounds
     const last = benchmark.runsItsRounds ? 1 : Math.min(wanted, benchmark.roundsMax ?? wanted)
     if (round > last) continue
-    const needsBaseline = baseline !== null && !benchmark.loadsBaseline
+    const needsBaseline = baseline !== undefined && !benchmark.loadsBaseline
     if (round === 1) process.stdout.write(`\n${name}: ${benchmark.about}\n`)
     if (!benchmark.runsItsRounds) process.stderr.write(`round ${round} of ${last}: ${name}\n`)
     try {
       if (needsBaseline && round % 2 === 0) await runBaseline(name)
-      await runInto(measured, benchmark)
+      await runInto(measured, benchmark, { rounds: wanted, baselineBenchmarks: baseline })
       if (needsBaseline && round % 2 === 1) await runBaseline(name)
     } catch (error) {
       if (!(error instanceof MissingPeer)) throw error

@@ -35,8 +35,13 @@ export class SizedMember {
     this.peerUrl = `http://127.0.0.1:${peer}`
   }
 
-  /** Starts the member. It joins the `others`, if there are any. */
-  start(command: readonly string[], directory: string, others: readonly SizedMember[]): void {
+  /** Starts the member. By default it joins the `others`, if there are any. */
+  start(
+    command: readonly string[],
+    directory: string,
+    others: readonly SizedMember[],
+    state: 'new' | 'existing' = others.length === 0 ? 'new' : 'existing',
+  ): void {
     const cluster = [...others, this].map(({ name, peerUrl }) => `${name}=${peerUrl}`)
     this.#command = [
       ...command,
@@ -47,7 +52,7 @@ export class SizedMember {
       `--listen-client-urls=${this.clientUrl}`,
       `--advertise-client-urls=${this.clientUrl}`,
       `--initial-cluster=${cluster.join()}`,
-      `--initial-cluster-state=${others.length === 0 ? 'new' : 'existing'}`,
+      `--initial-cluster-state=${state}`,
       '--logger=zap',
     ]
     this.startAgain()

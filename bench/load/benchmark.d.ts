@@ -12,6 +12,10 @@ export interface Settings {
   readonly hasPostgres: boolean
   /** The folder of another release. */
   readonly baseline?: string
+  /** With `baseline`: a copy of the folder bench that loads the code of that release. */
+  readonly baselineBenchmarks?: URL
+  readonly scale: number
+  readonly members: number
   readonly rate?: number
   readonly minutes?: number
   readonly hasTls: boolean

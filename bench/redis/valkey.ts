@@ -9,7 +9,8 @@ import { MissingPeer } from '../peers/line-process.mjs'
 import type { Calls } from './workloads.ts'
 
 /** Deletes a lock only if the caller still holds it, as Redis's manual recommends. */
-const unlock = "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) end"
+export const unlock =
+  "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) end"
 
 /** Returns the name and the version of the installed server. */
 export function findServer(): { program: string; version: string } {
@@ -20,6 +21,12 @@ export function findServer(): { program: string; version: string } {
   throw new MissingPeer(
     'it needs valkey-server or redis-server in PATH; on Debian: apt-get install redis-server',
   )
+}
+
+/** Returns the command of a server that syncs each write. */
+export function serverCommand(port: number): string[] {
+  const durable = ['--appendonly', 'yes', '--appendfsync', 'always', '--save', '']
+  return [findServer().program, '--bind', '127.0.0.1', '--port', String(port), ...durable]
 }
 
 /** The three servers. The first is the primary. */
@@ -48,17 +55,16 @@ export async function withServers(
   delayed: Delayed,
   action: (servers: Servers) => Promise<void>,
 ): Promise<void> {
-  const { program } = findServer()
+  findServer()
   const directory = makeDirectory('valkey')
   const ports = await freePorts(3)
   const [primaryPort] = await delayed(ports.slice(0, 1))
   const servers = ports.map((port, at) => {
     const cwd = join(directory, String(at))
     mkdirSync(cwd)
-    const durable = ['--appendonly', 'yes', '--appendfsync', 'always', '--save', '']
     const source = at === 0 ? [] : ['--replicaof', '127.0.0.1', String(primaryPort)]
-    const place = ['--bind', '127.0.0.1', '--port', String(port), '--repl-diskless-sync-delay', '0']
-    return new Program([program, ...place, ...durable, ...source], { cwd })
+    const command = [...serverCommand(port), '--repl-diskless-sync-delay', '0', ...source]
+    return new Program(command, { cwd })
   })
   const clients: Redis[] = []
   const connect = (at: number): Redis => {

@@ -39,14 +39,21 @@ export async function resourcesOf(pids: readonly number[]): Promise<Resources> {
       total.descriptors += (await readdir(`/proc/${pid}/fd`)).length
       total.processes++
       total.memoryMiB += Number(/^Pss:\s+(\d+)/m.exec(memory)?.[1] ?? 0) / 1024
-      // After the program's name: utime, stime, cutime and cstime, as proc(5) describes them.
-      const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
-      for (const ticks of fields.slice(11, 15)) total.cpuMs += msPerTick * Number(ticks)
+      const { ownMs, endedChildrenMs } = cpuTimesIn(stat)
+      total.cpuMs += ownMs + endedChildrenMs
     } catch (error) {
       if (!hasEnded(error)) throw error
     }
   }
   return total
+}
+
+/** Reads the CPU times in the text of a process's file `stat`. */
+export function cpuTimesIn(stat: string): { ownMs: number; endedChildrenMs: number } {
+  // After the program's name: utime, stime, cutime and cstime, as proc(5) describes them.
+  const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
+  const msAt = (at: number): number => msPerTick * Number(fields[at])
+  return { ownMs: msAt(11) + msAt(12), endedChildrenMs: msAt(13) + msAt(14) }
 }
 
 export function hasEnded(error: unknown): boolean {
