@@ -52,7 +52,13 @@ export function Overview({ health }: { readonly health: Health }): JSX.Element {
           mean of the slowest member
         </Plot>
         {store !== null && (
-          <Plot of={health} field="bytes" title="Size" format={size} limit={store.quotaBytes}>
+          <Plot
+            of={health}
+            field="bytes"
+            title="Size of keys"
+            format={size}
+            limit={store.quotaBytes}
+          >
             {Math.round((100 * store.bytes) / store.quotaBytes)} % of {size(store.quotaBytes)}
             {` · ${count(store.keys)} ${store.keys === 1 ? 'key' : 'keys'}`}
             {!isCurrent.value && ` in the old copy on ${health.server}`}
