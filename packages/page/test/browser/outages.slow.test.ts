@@ -100,7 +100,8 @@ test('a member that has restarted alone shows no data, and then its real data', 
 
 test('without a majority, old keys stay, an action fails, and the tables come back', async () => {
   const { a, b, start } = await startPair(true)
-  await waitFor('the database', () => (a.machines as { db: Database }).db.get('SELECT 1'))
+  const { db } = (a as MemberStore & { machines: { db: Database } }).machines
+  await waitFor('the database', () => db.get('SELECT 1'))
   const url = await serveConsole(a)
   const keys = await openPage(`${url}&view=keys&key=${btoa('city')}`)
   await keys.click('text=Delete…')
