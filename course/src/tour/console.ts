@@ -32,7 +32,7 @@ export class TourConsole {
       words: ['kill', 'start'],
       perform,
       console: (name, request, response) => {
-        return this.#forward(name, request, response).catch(() => response.writeHead(502).end())
+        return this.#forward(name, request, response).catch(() => reportNoAnswer(response))
       },
       reorderWindowMs,
     })
@@ -66,10 +66,17 @@ export class TourConsole {
       response.writeHead(answer.status, { 'content-type': type }).end(bytes)
       return
     }
-    // The page then keeps its data, and marks it as old. After a closed connection, the browser
-    // would repeat the request, and another instance would perform an action again.
-    response.writeHead(502).end()
+    reportNoAnswer(response)
   }
+}
+
+/**
+ * Makes the page keep its data, and mark it as old. After a closed connection, the browser would
+ * repeat the request instead, and another instance would perform an action again.
+ */
+function reportNoAnswer(response: ServerResponse): void {
+  const headers = { 'content-type': 'text/plain', 'kontiki-failure': 'noAnswer' }
+  response.writeHead(502, headers).end('no instance has answered')
 }
 
 /** Asks the system to show an address in the user's browser. A failure is ignored. */

@@ -13,8 +13,9 @@ export type Base64 = string
  * - `refused`: the request was rejected, and has changed nothing.
  * - `failed`: the cluster cannot serve the request now. It has changed nothing.
  * - `unknown`: the action may have taken effect, or may still do so.
+ * - `noAnswer`: the member's response has not arrived, so the outcome of an action is unknown.
  */
-export type FailureKind = 'login' | 'token' | 'refused' | 'failed' | 'unknown'
+export type FailureKind = 'login' | 'token' | 'refused' | 'failed' | 'unknown' | 'noAnswer'
 
 /** Each request is a POST to `console/NAME`. */
 interface ConsoleReads {

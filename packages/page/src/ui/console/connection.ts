@@ -11,11 +11,11 @@ import { batch, computed, type ReadonlySignal, type Signal, signal } from '@prea
 import { useEffect, useState } from 'preact/hooks'
 import { tokenHeaders } from '../shared/server.ts'
 
-/** A request that has not succeeded. `noAnswer`: the server's response has not arrived. */
+/** A request that has not succeeded. */
 export class RequestError extends Error {
-  readonly kind: FailureKind | 'noAnswer'
+  readonly kind: FailureKind
 
-  constructor(kind: FailureKind | 'noAnswer', message: string) {
+  constructor(kind: FailureKind, message: string) {
     super(message)
     this.kind = kind
   }
