@@ -2,7 +2,7 @@
 import { type JobRun, RetryLater } from 'kontiki'
 import { StoreConnection } from 'kontiki/internal/store-api'
 import { expect, test, vi } from 'vitest'
-import { hang, jobsOf, open } from './queues.ts'
+import { hang, jobsOf, open, untilAborted } from './queues.ts'
 
 const onError = () => {}
 
@@ -39,6 +39,24 @@ test('the last progress stays after an attempt, until the job is retried', async
   await queue.pause()
   await queue.retry('failed')
   expect(await queue.get('failed')).not.toHaveProperty('progress')
+})
+
+test('the last progress stays with a job that a stopping worker returns', async () => {
+  const { cluster, ada, queue } = open()
+  await queue.add(1, { id: 'job' })
+  const stop = new AbortController()
+  const handle = (input: unknown, run: JobRun) => {
+    run.updateProgress('begun')
+    return untilAborted(input, run).finally(() => run.updateProgress('stopped'))
+  }
+  const working = ada.queue('q').work(handle, { signal: stop.signal })
+  while ((await queue.get('job'))?.progress !== 'begun') await cluster.run(50)
+  stop.abort()
+  await working
+  const returned = { state: 'waiting', attempt: 0, input: 1, progress: 'stopped' }
+  expect(await queue.get('job')).toMatchObject(returned)
+  void queue.work(() => {})
+  expect(await queue.get('job', { wait: 5 })).toMatchObject({ state: 'done', attempt: 1 })
 })
 
 test.each([

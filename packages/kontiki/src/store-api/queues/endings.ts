@@ -94,7 +94,11 @@ export class JobEndings {
   async afterProgress(job: ClaimedJob, progress: Uint8Array, outcome: Outcome): Promise<Ending> {
     const { isNearlyFull } = await this.#worker.space.allowanceFor(progress.length)
     const stored = isNearlyFull ? job.stored : withProgress(job.stored, progress)
-    return await this.after({ ...job, stored }, decodeRecord(stored) as JobRecord, outcome)
+    const record = decodeRecord(stored) as JobRecord
+    // `returned` would leave the record as it is in the store.
+    const isReturned = outcome.kind === 'returned' && !isA(RetryLater, outcome.error)
+    if (isReturned && !isNearlyFull) return this.#waitAgain(job, record)
+    return await this.after({ ...job, stored }, record, outcome)
   }
 
   /** Passes the error of a failed attempt to `onError`. */
