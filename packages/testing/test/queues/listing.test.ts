@@ -1,6 +1,7 @@
 /** `jobs` and `counts`: due, delayed and retrying jobs, pages, and their order. */
 import { type JobFilter, type ListJobsSettings, type Queue, RetryLater } from 'kontiki'
-import { expect, test } from 'vitest'
+import { StoreConnection } from 'kontiki/internal/store-api'
+import { expect, test, vi } from 'vitest'
 import { all, none, numbers, open } from './queues.ts'
 
 const onError = () => {}
@@ -60,6 +61,19 @@ test('pages have each job once, also if many jobs have changed in one transactio
       expect(page).toEqual(whole.slice(offset, offset + 20))
     }
   }
+})
+
+test('retrying jobs are found among many delayed ones with few queries', async () => {
+  const { cluster, queue } = open()
+  await queue.addAll(numbers(300).map((n) => ({ input: n, delay: n % 10 === 0 ? 0 : '1h' })))
+  void queue.work(() => Promise.reject('bad'), { backoff: '2h', concurrency: 30, onError })
+  await cluster.run(3000)
+  const queries = vi.spyOn(StoreConnection.prototype, 'ask')
+  expect(await queue.counts({ states: ['retrying'] })).toEqual({ retrying: 30 })
+  expect(queries.mock.calls.length).toBeLessThan(30)
+  const whole = await idsOf(queue, 'retrying')
+  expect(whole).toHaveLength(30)
+  expect(await idsOf(queue, 'retrying', { offset: 25, limit: 3 })).toEqual(whole.slice(25, 28))
 })
 
 test('invalid pages and states are refused', async () => {

@@ -1,11 +1,18 @@
 /** Lists and counts the jobs of a queue. A waiting job's key shows whether it is due. */
 import { compareBytes } from '../../base/bytes.ts'
 import type { QuerySettings } from '../../library/index.ts'
-import { defaultRange, type KeyRange, type KeyValue, keysWithPrefix } from '../../store/index.ts'
+import {
+  defaultRange,
+  type KeyRange,
+  type KeyValue,
+  keysWithPrefix,
+  type RangeResult,
+} from '../../store/index.ts'
+import { isTooLarge } from '../connection/pages.ts'
 import { textOf } from '../protocol/text.ts'
 import { type Job, jobOf, jobStates, type QueueReader, readJob } from './jobs.ts'
-import { isDelayedLane, lanes } from './layout.ts'
-import { readPages, readsOf, when } from './requests.ts'
+import { decodeRecord, isDelayedLane, lanes } from './layout.ts'
+import { get, readPages, readsOf, when } from './requests.ts'
 import type { JobFilter, ListJobsSettings } from './settings.ts'
 
 export const jobFilters: readonly JobFilter[] = [...jobStates, 'due', 'delayed', 'retrying']
@@ -13,18 +20,23 @@ export const jobFilters: readonly JobFilter[] = [...jobStates, 'due', 'delayed',
 /** The most records that are read at a time. */
 const recordsPerRead = 100
 
+/** This many records fit into one answer, whatever their size. */
+const recordsPerAnswer = 20
+
 /** The most keys that are read at a time to reach an offset. */
 const skippedKeysPerRead = 10_000
 
-/** The member sorts a whole range for each read of its newest keys, so these reads are large. */
-const newestKeysPerRead = 500
+/** The member sorts a whole range for each read of its newest keys, so these reads double. */
+const newestKeysPerRead = { first: 500, most: 16_000 }
+
+type KeyPages = AsyncGenerator<readonly KeyValue[], void>
 
 /** Returns the ranges with one key for each job. Those of `retrying` have all delayed jobs. */
-function rangesOf({ connection, keys }: QueueReader, filter: JobFilter | 'workers'): KeyRange[] {
+function rangesOf({ keys }: QueueReader, filter: JobFilter | 'workers', nowMs: number): KeyRange[] {
   if (filter !== 'due' && filter !== 'delayed' && filter !== 'retrying') {
     return [keysWithPrefix(keys.of(filter))]
   }
-  const time = Math.floor(connection.runtime.wallClock()) * 1000 + 1
+  const time = Math.floor(nowMs) * 1000 + 1
   return lanes.flatMap((lane) => {
     const whole = keysWithPrefix(keys.lane(lane))
     if (!isDelayedLane(lane)) return filter === 'due' ? whole : []
@@ -39,7 +51,8 @@ export async function countJobs<Name extends JobFilter | 'workers'>(
   names: readonly Name[],
   settings?: QuerySettings,
 ): Promise<Record<Name, number>> {
-  const ranges = names.map((name) => rangesOf(queue, name))
+  const nowMs = queue.connection.runtime.wallClock()
+  const ranges = names.map((name) => rangesOf(queue, name, nowMs))
   const reads = ranges.flat().map((keys) => ({ ...defaultRange, keys, countOnly: true }))
   const results = readsOf(await queue.connection.ask(when([], reads), settings))
   const counts: Record<string, number> = {}
@@ -49,7 +62,9 @@ export async function countJobs<Name extends JobFilter | 'workers'>(
   }
   if (counts.retrying) {
     counts.retrying = 0
-    for await (const _ of listJobs(queue, 'retrying', settings)) counts.retrying += 1
+    const delayed = rangesOf(queue, 'delayed', nowMs)
+    const pages = keysInOrder(queue, delayed, skippedKeysPerRead, settings)
+    for await (const { length } of retryingKeys(queue, pages, settings)) counts.retrying += length
   }
   return counts as Record<Name, number>
 }
@@ -68,22 +83,19 @@ export async function* listJobs(
     const hasRecord = !newestFirst && (state === 'done' || state === 'failed')
     return hasRecord ? jobOf(id, state, value) : (await readJob(queue, id, settings)).job
   }
-  // Only its record shows whether a job is retrying, so its key cannot be skipped unread.
-  let [keysToSkip, jobsToSkip] = filter === 'retrying' ? [0, offset] : [offset, 0]
-  let left = limit
-  const ranges = rangesOf(queue, filter)
-  const pageSize = Math.min(keysToSkip + recordsPerRead, skippedKeysPerRead)
+  let [keysToSkip, left] = [offset, limit]
+  const ranges = rangesOf(queue, filter, queue.connection.runtime.wallClock())
+  const pageSize = Math.min(offset + recordsPerRead, skippedKeysPerRead)
   const pages = newestFirst
     ? newestKeys(queue, ranges, settings)
     : keysInOrder(queue, ranges, pageSize, settings)
-  for await (const page of pages) {
+  for await (const page of filter === 'retrying' ? retryingKeys(queue, pages, settings) : pages) {
     const unread = page.slice(keysToSkip)
     keysToSkip -= page.length - unread.length
     while (unread.length > 0) {
-      const count = filter === 'retrying' ? recordsPerRead : Math.min(left, recordsPerRead)
-      for (const job of await Promise.all(unread.splice(0, count).map(jobAt))) {
+      const next = unread.splice(0, Math.min(left, recordsPerRead))
+      for (const job of await Promise.all(next.map(jobAt))) {
         if (job?.state !== state || (filter === 'retrying' && job.attempt === 0)) continue
-        if (jobsToSkip-- > 0) continue
         yield job
         if (--left === 0) return
       }
@@ -91,12 +103,38 @@ export async function* listJobs(
   }
 }
 
+/** Selects the waiting keys of jobs that have had an attempt. Only their records show that. */
+async function* retryingKeys(
+  { connection, keys }: QueueReader,
+  pages: KeyPages,
+  settings: QuerySettings | undefined,
+): KeyPages {
+  const select = async (some: readonly KeyValue[]): Promise<KeyValue[]> => {
+    const reads = some.map(({ key }) => get(keys.of('jobs', keys.parseWaiting(key).id)))
+    const records = readsOf(await connection.ask(when([], reads), settings))
+    return some.filter((_, at) => {
+      const stored = records[at]?.entries[0]?.value
+      return stored !== undefined && (decodeRecord(stored)?.attempt ?? 0) > 0
+    })
+  }
+  for await (const page of pages) {
+    for (const part of slicesOf(page, recordsPerRead)) {
+      yield (await Promise.all(slicesOf(part, recordsPerAnswer).map(select))).flat()
+    }
+  }
+}
+
+function slicesOf(page: readonly KeyValue[], size: number): KeyValue[][] {
+  const length = Math.ceil(page.length / size)
+  return Array.from({ length }, (_, at) => page.slice(at * size, (at + 1) * size))
+}
+
 async function* keysInOrder(
   { connection }: QueueReader,
   ranges: readonly KeyRange[],
   pageSize: number,
-  settings: QuerySettings,
-): AsyncGenerator<readonly KeyValue[], void> {
+  settings: QuerySettings | undefined,
+): KeyPages {
   for (const range of ranges) yield* readPages(connection, range, settings, pageSize)
 }
 
@@ -110,16 +148,24 @@ async function* newestKeys(
   { connection }: QueueReader,
   ranges: readonly KeyRange[],
   settings: QuerySettings,
-): AsyncGenerator<readonly KeyValue[], void> {
+): KeyPages {
   const order = { sortBy: 'createRevision', descending: true, keysOnly: true } as const
   let last: KeyValue | undefined
   // A read repeats the keys that have the revision of the last one.
   let repeatedKeys = 0
-  for (;;) {
-    const limit = repeatedKeys + newestKeysPerRead
+  let sizeMax = newestKeysPerRead.most
+  for (let size = newestKeysPerRead.first; ; size = Math.min(2 * size, sizeMax)) {
+    const limit = repeatedKeys + size
     const bounds = { limit, maxCreateRevision: last?.createRevision ?? 0 }
     const reads = ranges.map((keys) => ({ ...defaultRange, ...order, ...bounds, keys }))
-    const results = readsOf(await connection.ask(when([], reads), settings))
+    let results: RangeResult[]
+    try {
+      results = readsOf(await connection.ask(when([], reads), settings))
+    } catch (error) {
+      if (!isTooLarge(error) || size === 1) throw error
+      sizeMax = Math.ceil(size / 2)
+      continue
+    }
     const found = results.flatMap(({ entries }) => entries).sort(compareNewestFirst)
     const newest = found.slice(0, limit)
     yield newest.filter((entry) => last === undefined || compareNewestFirst(last, entry) < 0)
