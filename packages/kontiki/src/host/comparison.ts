@@ -14,10 +14,18 @@ export type AskStatus = (
 
 const statusTimeoutMs = 1000
 
-/** Returns the function that asks for a status through a member's own client. */
-export function askingStatus(client: ClientCore, defer: (callback: () => void) => void): AskStatus {
+/**
+ * Returns the function that asks for a status through a member's own client. It waits for a second,
+ * or for `roundTripMsMax` if that is longer.
+ */
+export function askingStatus(
+  client: ClientCore,
+  defer: (callback: () => void) => void,
+  roundTripMsMax = (): number => 0,
+): AskStatus {
   return (id, address, done) => {
-    client.call('status', {}, { address, timeoutMs: statusTimeoutMs }, (result) => {
+    const timeoutMs = Math.max(statusTimeoutMs, roundTripMsMax())
+    client.call('status', {}, { address, timeoutMs }, (result) => {
       const status = result.error === null ? parseStatus(result.json) : null
       defer(() => done(status?.id === id ? status : null))
     })

@@ -41,7 +41,9 @@ export class Activations {
     const { id, machine, runtime, client, replica, emit, failed } = parts
     this.#parts = parts
     this.client = client
-    this.statusOf = askingStatus(client, runtime.soon)
+    // A program's transport may be slow. The election timeout then exceeds its round trip.
+    const roundTripMsMax = (): number => replica().state.options.electionTimeoutMinMs
+    this.statusOf = askingStatus(client, runtime.soon, roundTripMsMax)
     this.member = {
       id,
       get replica() {

@@ -3,6 +3,9 @@ import { expect, expectTypeOf, onTestFinished, test } from 'vitest'
 import { waitFor } from '../../../../test/harness/waiting.ts'
 import { Random } from '../../src/base/random.ts'
 import { defineDiskMachine, defineMachine } from '../../src/index.ts'
+import { openReplicaOn } from '../../src/portable/open-replica.ts'
+import { type Runtime, realRuntime } from '../../src/portable/runtime.ts'
+import { withStateMachine } from '../../src/portable/settings.ts'
 import {
   CommandRefused,
   type MachineReplicaSettings,
@@ -139,6 +142,35 @@ test('a version is activated once all members have it, over small and lost messa
     return new Promise((_, reject) => member.on('error', reject))
   })
   await expect(outdated).rejects.toThrow('this program does not have version 2')
+})
+
+/** Returns a runtime whose time passes twenty times as fast. */
+function fastRuntime(): Runtime {
+  const real = realRuntime()
+  return { ...real, now: () => 20 * real.now(), after: (ms, action) => real.after(ms / 20, action) }
+}
+
+test('a version is activated over a transport whose round trip exceeds a second', async () => {
+  const members = new Members()
+  const old = await members.startWith(first)
+  for (const member of old) await member.commands.add(1)
+  await Promise.all(old.map((member) => member.close()))
+  const machine = second((state) => state)
+  const raft = {
+    electionTimeoutMinMs: 5000,
+    electionTimeoutMaxMs: 10_000,
+    heartbeatIntervalMs: 500,
+  }
+  const openings = [...members.storages].map(async ([id, storage]) => {
+    const [runtime, direct] = [fastRuntime(), members.network.transport(id)]
+    const send = (to: string, bytes: Uint8Array) => runtime.after(600, () => direct.send(to, bytes))
+    const settings = { id, voters: ids, machine, storage, transport: { ...direct, send }, raft }
+    const member = await openReplicaOn(runtime, withStateMachine(settings))
+    onTestFinished(() => member.close())
+    return member
+  })
+  const [member] = await Promise.all(openings)
+  await waitFor('version 2', () => member?.status().features?.active?.version === 2, 30_000)
 })
 
 test('a new command is refused until all members have it', async () => {
