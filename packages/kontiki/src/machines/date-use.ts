@@ -16,6 +16,12 @@ const constructorPattern =
 const identityPattern =
   /(?:[=!]=|\bcase)\s*Date\b(?![.(])|(?<!instanceof\s+)\bDate\s*[=!]=|[([,]\s*Date\s*[)\],]/
 
+/** Matches any other use of a value's class, as in `handlers.get(value.constructor)`. */
+const constructorUsePattern = /\bconstructor\b(?!\s*\()/
+
+/** Matches the prefix in `globalThis.Date`. */
+const globalPattern = /\bglobal(?:This)?\.(?=Date\b)/g
+
 const replacements = new WeakMap<object, DateReplacement>()
 
 export function dateReplacementFor(code: object): DateReplacement {
@@ -28,10 +34,13 @@ export function dateReplacementFor(code: object): DateReplacement {
 }
 
 function chooseReplacement(sources: readonly string[]): DateReplacement {
-  const all = sources.join('\n')
+  const all = sources.join('\n').replace(globalPattern, '')
   if (!currentDatePattern.test(all)) return 'none'
   const rest = all.replace(constructorPattern, '')
-  if (!identityPattern.test(rest)) return rest === all ? 'global' : 'globalAndConstructor'
+  const comparesConstructor = rest !== all
+  const needsRealClass =
+    identityPattern.test(rest) || (comparesConstructor && constructorUsePattern.test(rest))
+  if (!needsRealClass) return comparesConstructor ? 'globalAndConstructor' : 'global'
   // The comparison must keep its result, since a helper's `new Date()` may be only for a log.
   return currentDatePattern.test(sources[0] ?? '') ? 'globalAndConstructor' : 'none'
 }

@@ -26,6 +26,9 @@ const valuesMax = 500
 /** Matches a comment. The white space before it rules out a URL in a string. */
 const commentPattern = /\s\/\/[^\n]*|\s\/\*.*?\*\//gs
 
+/** Matches the source of a built-in function. That of `Date` would look like a call of it. */
+const nativePattern = /^function [^{]*\{\s*\[native code\]\s*\}$/
+
 /** The inspector evaluates code in the main context, which shares only Node's modules with ours. */
 const boxExpression = "process.getBuiltinModule('node:inspector')[Symbol.for('kontiki.box')]"
 
@@ -45,7 +48,8 @@ export function reachableSources(root: object): string[] {
 }
 
 function readCode(fn: object): Code {
-  const source = Function.prototype.toString.call(fn).replace(commentPattern, ' ')
+  const text = Function.prototype.toString.call(fn)
+  const source = nativePattern.test(text) ? '' : text.replace(commentPattern, ' ')
   try {
     return { source, callees: findCallees(fn, source) }
   } catch {
@@ -63,22 +67,37 @@ function findCallees(fn: object, source: string): object[] {
     const isObject = Object(value) === value && !types.isProxy(value)
     if (isObject && values.size < valuesMax) values.add(value as object)
   }
+  const members: unknown[] = []
   const addWithMembers = (value: unknown, isIndexed: boolean): void => {
     add(value)
-    if (!values.has(value as object) || ArrayBuffer.isView(value)) return
-    if (Array.isArray(value)) value.slice(0, valuesMax).forEach(add)
-    else if (isIndexed) for (const key of Object.keys(Object(value))) add(read(Object(value), key))
+    if (values.has(value as object)) members.push(...membersOf(value as object, isIndexed))
   }
   for (const value of bound) addWithMembers(value, false)
   for (const name of names) {
     const scope = scopes.find(({ object }) => Object.hasOwn(object, name))
     if (scope) addWithMembers(read(scope.object, name), source.includes(`${name}[`))
   }
+  let followed = 0
   for (const owner of values) {
     for (const name of names) addWithMembers(read(owner, name), source.includes(`.${name}[`))
     add(Object.getPrototypeOf(owner))
+    if (++followed < values.size) continue
+    // The rows of a large table come last, so that they displace no helper.
+    members.filter(isFunction).forEach(add)
+    members.splice(0).forEach(add)
   }
-  return [...values].filter((value) => typeof value === 'function')
+  return [...values].filter(isFunction)
+}
+
+function isFunction(value: unknown): boolean {
+  return typeof value === 'function'
+}
+
+/** Returns the first elements of an array, or values of an object that the source indexes. */
+function membersOf(owner: object, isIndexed: boolean): unknown[] {
+  if (Array.isArray(owner)) return owner.slice(0, valuesMax)
+  const keys = isIndexed && !ArrayBuffer.isView(owner) ? Object.keys(owner) : []
+  return keys.slice(0, valuesMax).map((key) => read(owner, key))
 }
 
 /** Returns an own property, or its getter. Only the getter of a module's export is called. */

@@ -62,6 +62,8 @@ class Clock {
 }
 
 const [clock, handlers, steps] = [new Clock(), { stamp: now }, [now]]
+const catalog = Array.from({ length: 1000 }, (_, id) => ({ id }))
+const services = { time: { clock } }
 
 test.each<[string, () => unknown]>([
   ['a helper', () => now()],
@@ -71,6 +73,9 @@ test.each<[string, () => unknown]>([
   ['a new instance', () => new Clock().read()],
   ['a table of handlers', () => handlers['STAMP'.toLowerCase() as 'stamp']()],
   ['a list of steps', () => steps.map((step) => step())[0]],
+  ['a helper after a large table', () => catalog.at(-1) && now()],
+  ['a method after a large table', () => catalog.at(-1) && services.time.clock.read()],
+  ['a list of steps after a large table', () => catalog.at(-1) && steps.map((step) => step())[0]],
   ['another module', () => otherModule.today()],
   [
     'a helper beside a function of Node',
@@ -90,10 +95,16 @@ test.each<[string, () => unknown]>([
   ['a subclass', () => new Deadline(7) instanceof Date && +new Deadline(7) === 7],
   ['a constructor', () => now().constructor === Date && Date === new RealDate(0).constructor],
   ['a table of constructors', () => copiers.get(now().constructor)],
+  ['both of these', () => now().constructor === Date && copiers.get(now().constructor)],
+  ['the class of the global object', () => now().constructor === globalThis.Date],
   ['an earlier reference', () => schema.type === Date],
   ['an earlier reference as a key', () => copiers.get(Date)],
 ])('a command whose helper calls new Date() can still test %s', (_, check) => {
   expect(resultOf(() => now() && check())).toBe(true)
+})
+
+test('a command that only refers to the class keeps the real one', () => {
+  expect(resultOf(() => Object.is(Reflect.get(globalThis, 'Date'), schema.type))).toBe(true)
 })
 
 test("a helper gets the entry's time under fake timers, which stay in place", () => {
