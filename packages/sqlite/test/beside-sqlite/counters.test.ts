@@ -138,7 +138,8 @@ test('a batch, transaction or procedure cannot use the rowid of an earlier one',
     await expect(use()).rejects.toThrow('last_insert_rowid() before the first insert')
   }
   expect(await copy.rows('SELECT * FROM counts')).toEqual([])
-  await copy.write(update, 'SELECT changes(), last_insert_rowid()')
+  for (const write of [update, 'CREATE TABLE other (x)'])
+    await copy.write(write, 'SELECT changes(), last_insert_rowid()')
   await copy.write("INSERT INTO items SELECT 'a' WHERE 0", `${record} RETURNING 1`, child)
   copy.features = copy.features.filter((name) => name !== revision6)
   await copy.write(child)
