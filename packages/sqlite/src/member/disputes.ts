@@ -22,19 +22,25 @@ const reportWaitMs = 5000
 /** While the database serves calls, a pause is this many times as long as its comparison. */
 const pauseFactor = 50
 
+/** The comparison after an upgrade is not urgent, so it also pauses after each range. */
+const rangePause = { factor: 9, msMax: 1000 }
+
 export function keepSettlingDisputes(calls: DiskCalls, server: Server, file: DatabaseFile): void {
   const { runtime } = file
-  let pausedUntil = Number.NEGATIVE_INFINITY
+  // A pause ends early if the stored dispute changes, as under another leader.
+  let pause = { known: '', until: Number.NEGATIVE_INFINITY }
   const settle = async (): Promise<void> => {
     const { role, resultsDiffer } = server.status()
     const known = role === 'leader' ? file.dispute() : null
     if (known === null || (known === '' && !resultsDiffer)) return
     const startedAt = runtime.now()
-    const found = await findDispute(calls, server, file)
+    if (known === pause.known && startedAt < pause.until) return
+    // A range that cannot be read fails each time, so a failure gets its pause too.
+    const found = await findDispute(calls, server, file, known !== uncompared).catch(() => null)
     const isNew = found !== null && found !== known && (found === '' || known !== uncompared)
     if (isNew) await propose(calls, ['report', disputeReportId, server.id, found, '[]'])
-    if (known === '' || known === uncompared)
-      pausedUntil = isNew ? 0 : runtime.now() + pauseFactor * (runtime.now() - startedAt)
+    else if (known === '' || known === uncompared)
+      pause = { known, until: runtime.now() + pauseFactor * (runtime.now() - startedAt) }
   }
   let isRunning = false
   const ended = (): void => {
@@ -42,7 +48,7 @@ export function keepSettlingDisputes(calls: DiskCalls, server: Server, file: Dat
   }
   const stop = repeat(runtime, checkEveryMs, () => {
     if (file.isClosed) return stop()
-    if (isRunning || runtime.now() < pausedUntil) return
+    if (isRunning) return
     isRunning = true
     settle().then(ended, ended)
   })
@@ -54,14 +60,20 @@ async function findDispute(
   calls: DiskCalls,
   server: Server,
   file: DatabaseFile,
+  isUrgent: boolean,
 ): Promise<string | null> {
+  if (server.status().voters.join() === server.id) return ''
   const { runtime } = file
   const [run, startedAt] = [runtime.newId(), runtime.now()]
-  for (let at: Position | null = ['']; at !== null; at = await compareRange(calls, at, run)) {
+  for (let at: Position | null = ['']; at !== null; ) {
     // A checksum entry would restart the open trial of a migration or a long transaction.
     const { lock } = file.requests
     while (!file.isClosed && (lock.isExclusive || lock.transactionMs >= reportWaitMs))
       await sleep(runtime, pollEveryMs)
+    const proposedAt = runtime.now()
+    at = await compareRange(calls, at, run)
+    const pauseMs = Math.min(rangePause.factor * (runtime.now() - proposedAt), rangePause.msMax)
+    if (!isUrgent) await sleep(runtime, pauseMs)
   }
   const deadline = 2 * runtime.now() - startedAt + reportWaitMs
   for (; runtime.now() < deadline; await sleep(runtime, pollEveryMs)) {

@@ -1,6 +1,6 @@
 /** Members whose rows differ without a majority, in simulated time. */
 import type { DiskCalls, DiskMember } from 'kontiki'
-import { beforeEach, expect, test } from 'vitest'
+import { beforeEach, expect, test, vi } from 'vitest'
 import { disputeReportId, uncompared } from '../../src/engine/dispute.ts'
 import { revision6 } from '../../src/engine/features.ts'
 import { decode, encode } from '../../src/engine/values.ts'
@@ -56,17 +56,29 @@ test.each([
   expect([copy.file.dispute(), await copy.rows(slowQuery)]).toEqual([dispute, [[1]]])
 })
 
-/** Returns the dispute after a minute. Each letter of `sums` is one voter's; `-` is no report. */
-async function disputeAfter(first: string, sums: string, resultsDiffer = true): Promise<string> {
+/**
+ * Returns the dispute after a minute. Each letter of `sums` is one voter's; `-` is no report.
+ * `checksum` returns the position of the next range.
+ */
+async function disputeAfter(
+  first: string,
+  sums: string,
+  resultsDiffer = true,
+  checksum: (clock: SimulatedClock, store: (dispute: string) => void) => string[] | null = () =>
+    null,
+): Promise<string> {
   const clock = new SimulatedClock()
   const voters = [...'abc'].slice(0, sums.length)
   const reports = new Map(voters.map((id, at) => [id, sums[at]]))
   for (const [id, sum] of reports) if (sum === '-') reports.delete(id)
   let dispute = first
+  const store = (next: string): void => {
+    dispute = next
+  }
   const propose = async (command: Uint8Array): Promise<Uint8Array> => {
     const [kind, , , verdict] = decode(command) as string[]
-    if (kind === 'report') dispute = verdict as string
-    return encode([['', null]])
+    if (kind === 'report') store(verdict as string)
+    return encode([['', kind === 'checksum' ? checksum(clock, store) : null]])
   }
   const server = { id: 'a', on() {}, status: () => ({ role: 'leader', voters, resultsDiffer }) }
   const file = {
@@ -96,4 +108,40 @@ test.each([
   ['a missing voter ends no dispute', 'a against b', 'x-', 'a against b'],
 ])('%s', async (_, first, sums, last) => {
   expect(await disputeAfter(first, sums, first === '')).toBe(last)
+})
+
+test('a sole voter is a majority, and reads no rows for that', async () => {
+  const checksum = vi.fn(() => null)
+  expect(await disputeAfter(uncompared, 'x', false, checksum)).toBe('')
+  expect(checksum).not.toHaveBeenCalled()
+})
+
+test('the comparison after an upgrade leaves most of the time to other calls', async () => {
+  let ranges = 0
+  await disputeAfter(uncompared, 'xxx', false, (clock) => {
+    clock.nowMs += 100
+    return ++ranges < 400 ? ['t'] : null
+  })
+  expect(ranges).toBeGreaterThan(40)
+  expect(ranges).toBeLessThan(60)
+})
+
+test('a comparison that has failed does not begin again at once', async () => {
+  const checksum = vi.fn((clock: SimulatedClock) => {
+    clock.nowMs += 2000
+    throw new Error('too large')
+  })
+  expect(await disputeAfter(uncompared, 'xxx', false, checksum)).toBe(uncompared)
+  expect(checksum).toHaveBeenCalledOnce()
+})
+
+test("a pause does not delay the end of another leader's dispute", async () => {
+  let isFirst = true
+  const last = await disputeAfter('', 'xxx', true, (clock, store) => {
+    if (isFirst) clock.after(15_000, () => store('a against b against c'))
+    isFirst = false
+    clock.nowMs += 2000
+    return null
+  })
+  expect(last).toBe('')
 })
