@@ -28,9 +28,9 @@ const storing =
   (note: () => unknown): Rule =>
   (state, amount) =>
     plain(Object.assign(state, { note: note() }), amount)
-/** An earlier reference to the class gives the real time. */
-const RealDate = Date
-const storesDay = storing(() => new RealDate().toDateString())
+/** `new Date()` in a function in a Map gives the real time. */
+const clocks = new Map([['day', () => new Date().toDateString()]])
+const storesDay = storing(() => clocks.get('day')?.())
 const storesVersion = storing(() => process.versions.v8)
 const storesCycle = (isSorted: boolean) =>
   storing(() => {
@@ -88,7 +88,9 @@ const table = [
 
 /** The state is read only after the chunks that fill several turns of the event loop. */
 function* lazyChunks(state: State): Generator<Uint8Array> {
-  for (let chunk = 0; chunk < 64; chunk++) yield Buffer.alloc(128 * 1024)
+  // The log must be able to contain the initial state.
+  const count = state.total === 0 ? 0 : 64
+  for (let chunk = 0; chunk < count; chunk++) yield Buffer.alloc(128 * 1024)
   yield Buffer.from(JSON.stringify(state))
 }
 const restore = (chunks: Iterable<Uint8Array>): State =>
