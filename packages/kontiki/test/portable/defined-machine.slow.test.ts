@@ -78,6 +78,14 @@ test('calls are typed, and keep their results and refusals', async () => {
   expect(await c.queries.state()).toEqual({ total: 5 })
 })
 
+test('propose and query name the typed calls that replace them', async () => {
+  const a = await new Members().openWith('a', first, { voters: ['a'] })
+  const untyped = a as unknown as Record<'propose' | 'query', (input: unknown) => Promise<unknown>>
+  await expect(untyped.propose({ add: 1 })).rejects.toThrow('use replica.commands')
+  await expect(untyped.query(null)).rejects.toThrow('use replica.queries')
+  expect(await a.commands.add(1)).toBe(1)
+})
+
 test('a replay and a new member see the time and the seed of each entry', async () => {
   const machine = defineMachine({
     version: 1,
