@@ -104,7 +104,9 @@ test('an invalid progress throws in the handler, but not after its end', async (
   void queue.work((_, run) => {
     runs.push(run)
     expect(() => run.updateProgress('x'.repeat(1023))).toThrow('the limit is 1024')
-    for (const value of [undefined, Number.NaN]) expect(() => run.updateProgress(value)).toThrow()
+    for (const value of [undefined, Number.NaN]) {
+      expect(() => run.updateProgress(value)).toThrow('progress must be a JSON value')
+    }
   })
   const job = await queue.get((await queue.add(1)).id, { wait: 5 })
   expect(job).toMatchObject({ state: 'done', attempt: 1 })

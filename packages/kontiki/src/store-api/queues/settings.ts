@@ -235,7 +235,10 @@ export function checkValue(what: 'input' | 'result', value: unknown): void {
 
 /** Returns the JSON of a job's progress. Throws if it cannot be stored. */
 export function encodeProgress(value: unknown): Uint8Array {
-  if (value === undefined) throw new OptionError('progress', 'must be a JSON value, such as 50')
+  // A division by zero is the usual cause of a number that JSON cannot hold.
+  if (value === undefined || (typeof value === 'number' && !Number.isFinite(value))) {
+    throw new OptionError('progress', `must be a JSON value, such as 50; it is ${value}`)
+  }
   return encodeUpTo(progressBytesMax, 'progress', value)
 }
 
