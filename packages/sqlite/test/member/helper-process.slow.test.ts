@@ -116,7 +116,8 @@ async function resultOf(command: string[], thread: boolean, code: string): Promi
 
 test.each([false, true])('queries get their own rows under --watch, thread: %s', async (thread) => {
   const code = `const result = []
-    for (const n of [1, 2, 3, 4]) result.push((await db.get('SELECT n FROM t WHERE n = ?', [n])).n)`
+    const sql = 'SELECT n FROM t WHERE n = ? AND instr(n, n)'
+    for (const n of [1, 2, 3, 4]) result.push((await db.get(sql, [n])).n)`
   expect(await resultOf([process.execPath, '--watch'], thread, code)).toEqual([1, 2, 3, 4])
 })
 

@@ -19,7 +19,7 @@ test('a relative directory still works after chdir, also in a helper process', a
     const db = await openDatabase({ dataDir: 'data', migrations, timeoutMs: 60_000 })
     process.chdir('/')
     await db.run('INSERT INTO t SELECT a.x FROM t a, t b WHERE a.x LIKE a.x')
-    console.log(await db.get('SELECT count(*) AS n FROM t a, t b'))
+    console.log(await db.get('SELECT count(instr(a.x, b.x)) AS n FROM t a, t b'))
     await db.close()`
   const command = [process.execPath, '--input-type=module', '-e', source]
   const ended = await new Program(command, { cwd: newFolder() }).ended
@@ -34,7 +34,7 @@ test.each([false, true])('the working directory can be deleted, thread: %s', asy
     const migrations = ['CREATE TABLE t (x); INSERT INTO t VALUES (1), (2)']
     const db = await openDatabase({ ...${JSON.stringify(settings)}, migrations })
     rmdirSync(process.cwd())
-    console.log(await db.get('SELECT count(*) AS n FROM t a, t b'))
+    console.log(await db.get('SELECT count(instr(a.x, b.x)) AS n FROM t a, t b'))
     await db.close()`
   const command = [process.execPath, '--input-type=module', '-e', source]
   const ended = await new Program(command, { cwd: newFolder() }).ended
