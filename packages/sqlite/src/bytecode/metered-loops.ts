@@ -44,10 +44,10 @@ export function describePlan(program: Program): string {
 }
 
 /**
- * Whether a query calls the function `meter` for each row of a table, and reads no intermediate
- * result twice between two calls.
+ * Whether a query calls the function `meter` for each row of a table. Between two calls, it must
+ * neither read an intermediate result twice, nor repeat a call of one of the `slowFunctions`.
  */
-export function isMetered(program: Program, meter: string): boolean {
+export function isMetered(program: Program, meter: string, slowFunctions: RegExp): boolean {
   const flow = flowOf(withoutPlainCalls(withPlainLoops(program)))
   const isCall = ({ opcode, p4 }: Instruction): boolean =>
     opcode === 'Function' && p4.startsWith(`${meter}(`)
@@ -67,10 +67,11 @@ export function isMetered(program: Program, meter: string): boolean {
       isCall(one) || (one.p1 === end.p1 && emptiesResult(one))
     return start !== undefined && !repeats(flow, start, isBetween)
   }
+  const slowCalls = all(/^(Function|PureFunc)$/).filter(({ p4 }) => slowFunctions.test(p4))
   return (
     loopEnds.filter((end) => !isOnTable(end)).length <= intermediateLoopsMax &&
     loopEnds.every((end) => (isOnTable(end) ? isMeteredRound(end) : isMeteredStart(end))) &&
-    all(/^InitCoroutine$/).every((start) => !repeats(flow, start, isCall))
+    [...all(/^InitCoroutine$/), ...slowCalls].every((step) => !repeats(flow, step, isCall))
   )
 }
 

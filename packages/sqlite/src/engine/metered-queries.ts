@@ -21,6 +21,7 @@ import {
 } from './pattern-costs.ts'
 import type { SchemaFacts } from './schema-facts.ts'
 import { prepareSearchCheck, type SearchCheck, Tokenizers } from './search-probe.ts'
+import { memoized } from './sql-text.ts'
 import { StatementCache } from './statement-memory.ts'
 import type { SqlValue } from './values.ts'
 
@@ -33,6 +34,8 @@ const valuesLengthMax = 64 * 1024
 
 /** After each stop in a row, a query goes straight to a helper for twice as many runs. */
 const skippedRunsMax = 64
+/** Some ORMs write values into the SQL. Queries that differ only in those share their stops. */
+const literals = /'[^']*'|\b\d+/g
 
 const tooMuch = new Error('the query does too much work for the event loop')
 
@@ -52,10 +55,25 @@ export interface MeteredQuery {
   readonly canRun: boolean
   /** Whether it returns the rows of the original. Otherwise it only does the same work. */
   readonly hasSameRows: boolean
+  /** Whether its rows can come from a sort or a search, where they do not call the meter. */
+  readonly hasIntermediateRows: boolean
   readonly patterns: readonly PatternMatch[]
   readonly isSearchShort: SearchCheck | null
-  /** The runs that are left to skip, and those to skip after the next stop. */
-  readonly skips: { left: number; next: number }
+  readonly skips: Skips
+}
+
+/** The runs that are left to skip, and those to skip after the next stop. */
+interface Skips {
+  left: number
+  next: number
+}
+
+const withoutMeter = {
+  canRun: false,
+  hasSameRows: false,
+  hasIntermediateRows: false,
+  patterns: [],
+  isSearchShort: null,
 }
 
 export class MeteredQueries {
@@ -64,6 +82,7 @@ export class MeteredQueries {
   /** The name is random, so that users' SQL cannot call the function. */
   readonly #meter = `meter_${randomUUID().replaceAll('-', '')}`
   readonly #queries = new StatementCache<MeteredQuery>()
+  readonly #skipsByShape = new Map<string, Skips>()
   #visitsLeft = 0
   #bytesLeft = 0
   #rowBytesMax = 0
@@ -78,6 +97,7 @@ export class MeteredQueries {
   /** Call it when the schema has changed. */
   clear(): void {
     this.#queries.clear()
+    this.#skipsByShape.clear()
   }
 
   /** Returns the metered form of a query, for the plan that `planKey` and `planned` describe. */
@@ -89,13 +109,15 @@ export class MeteredQueries {
     const key = `${planKey}\0${original.sql}`
     const known = this.#queries.get(key)
     if (known !== undefined) return known
-    const skips = { left: 0, next: 0 }
+    const shape = `${planned.join()}\0${original.sql.replace(literals, '?')}`
+    const skips = memoized(this.#skipsByShape, shape, () => ({ left: 0, next: 0 }))
+    const unmetered = { ...withoutMeter, prepared: original.prepared, skips }
+    // A run that is skipped needs no analysis.
+    if (skips.left > 0) return unmetered
     try {
       return this.#queries.add(key, { ...this.#prepare(original.sql, planned), skips })
     } catch {
-      const { prepared } = original
-      const unknown = { canRun: false, hasSameRows: false, patterns: [], isSearchShort: null }
-      return this.#queries.add(key, { ...unknown, prepared, skips })
+      return this.#queries.add(key, unmetered)
     }
   }
 
@@ -107,11 +129,10 @@ export class MeteredQueries {
     isLate: () => boolean,
   ): SqlValue[][] | null {
     const { prepared, skips } = query
-    if (!query.canRun || skips.left-- > 0) return null
+    if (skips.left-- > 0) return null
     try {
       this.#begin(query, values, isLate)
-      const first = isFirstOnly ? prepared.get(...values) : undefined
-      const rows = isFirstOnly ? (first === undefined ? [] : [first]) : prepared.all(...values)
+      const rows = this.#rowsOf(query, values, isFirstOnly)
       skips.next = 0
       return rows
     } catch {
@@ -125,12 +146,27 @@ export class MeteredQueries {
   }
 
   #begin(query: MeteredQuery, values: readonly SqlValue[], isLate: () => boolean): void {
-    if (lengthOf(values) > valuesLengthMax) throw tooMuch
+    if (!query.canRun || lengthOf(values) > valuesLengthMax) throw tooMuch
     this.#visitsLeft = visitsMax
     this.#bytesLeft = bytesMax
     this.#rowBytesMax = rowBytesMaxFor(query.patterns, values)
     this.#isLate = isLate
     if (this.#rowBytesMax < 0 || query.isSearchShort?.(values) === false) throw tooMuch
+  }
+
+  #rowsOf(query: MeteredQuery, values: readonly SqlValue[], isFirstOnly: boolean): SqlValue[][] {
+    const { prepared, hasIntermediateRows } = query
+    if (isFirstOnly) {
+      const first = prepared.get(...values)
+      return first === undefined ? [] : [first]
+    }
+    if (!hasIntermediateRows) return prepared.all(...values)
+    const rows: SqlValue[][] = []
+    for (const row of prepared.iterate(...values)) {
+      if (this.#isLate()) throw tooMuch
+      rows.push(row)
+    }
+    return rows
   }
 
   #visit(bytes: number): number {
@@ -155,7 +191,7 @@ export class MeteredQueries {
     const { sql, hasSameRows } = withMeter(original, flow, schema, this.#meter)
     const metered = sql === original ? program : programOf(sql, planned)
     if (describePlan(metered) !== describePlan(program)) throw unknownCode
-    if (!isMetered(metered, this.#meter)) throw unknownCode
+    if (!isMetered(metered, this.#meter, patternFunctions)) throw unknownCode
     const context = {
       schema,
       tokenizers: this.#tokenizers,
@@ -164,7 +200,10 @@ export class MeteredQueries {
     const isSearch = program.some(({ opcode }) => opcode === 'VOpen')
     const isSearchShort = isSearch ? prepareSearchCheck(original, program, flow, context) : null
     const prepared = driver.prepare(sql, metered.length)
-    return { prepared, canRun: true, hasSameRows, patterns, isSearchShort }
+    const hasIntermediateRows = flow.program.some(({ opcode }) =>
+      /^(OpenEphemeral|SorterOpen)$/.test(opcode),
+    )
+    return { prepared, canRun: true, hasSameRows, hasIntermediateRows, patterns, isSearchShort }
   }
 }
 

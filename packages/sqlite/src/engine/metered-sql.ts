@@ -7,6 +7,7 @@
  * SQLite merges that condition into the query, ahead of the query's own conditions.
  */
 import { type ControlFlow, unknownCode } from '../bytecode/control-flow.ts'
+import type { Instruction } from '../bytecode/effects.ts'
 import { quotedName } from './driver.ts'
 import type { SchemaFacts } from './schema-facts.ts'
 import { type Token, tokensOf } from './sql-text.ts'
@@ -40,10 +41,10 @@ export function withMeter(
     const rows = `SELECT ${columns} FROM main.${quotedName(table)} WHERE ${calls.join(' AND ')}`
     return `${quotedName(table)} AS NOT MATERIALIZED (${rows})`
   })
-  const query = withoutSchemaNames(sql, tokens, tables)
+  const schemaNames = findSchemaNames(tokens, tables)
   return {
-    sql: withDefinitions(query, definitions),
-    hasSameRows: rowids.length === 0 && (query === sql || !names.has('with')),
+    sql: withDefinitions(withoutSchemaNames(sql, tokens, schemaNames), definitions),
+    hasSameRows: rowids.length === 0 && !needsSchemaNames(tokens, schemaNames),
   }
 }
 
@@ -54,16 +55,22 @@ export function withMeter(
 function sizesOf(table: string, flow: ControlFlow, schema: SchemaFacts): string[] {
   if (table.startsWith('sqlite_')) throw unknownCode
   const { rowid, fields, fieldBytesSql } = schema.table(table)
+  // A common table expression renames such a column, and its name then means a constant.
+  if (fields.some((field) => /^(true|false)$/i.test(field))) throw unknownCode
   const opens = flow.program.filter((step) => step.table === table)
   const columnsOf = (rootPage: number): readonly (string | null)[] => {
-    const index = schema.index(rootPage)
-    if (index !== null) return index.fields.map(({ name }) => name)
-    if (rowid === null) return fields
-    // To reach a field, SQLite passes all earlier ones.
+    const isOwn = (open: Instruction): boolean => open.table === table && open.p2 === rootPage
     const positions = flow.program
-      .filter((step) => step.opcode === 'Column' && flow.openOf(step).p2 === rootPage)
+      .filter((step) => step.opcode === 'Column' && isOwn(flow.openOf(step)))
       .map(({ p2 }) => p2)
-    return fields.slice(0, Math.max(-1, ...positions) + 1)
+    const indexed = schema.index(rootPage)?.fields.map(({ name }) => name)
+    if (indexed !== undefined) {
+      // The meter does not get the size of an indexed expression.
+      if (positions.some((at) => !fields.includes(indexed[at] ?? ''))) throw unknownCode
+      return indexed
+    }
+    // To reach a field, SQLite passes all earlier ones.
+    return rowid === null ? fields : fields.slice(0, Math.max(-1, ...positions) + 1)
   }
   return [...new Set(opens.map(({ p2 }) => p2))].map((rootPage) => {
     const columns = columnsOf(rootPage)
@@ -73,17 +80,31 @@ function sizesOf(table: string, flow: ControlFlow, schema: SchemaFacts): string[
   })
 }
 
-/** Removes `main.` before the names of tables, as Prisma writes them. */
-function withoutSchemaNames(sql: string, tokens: readonly Token[], tables: string[]): string {
+/** Returns the position of each `main.` before the name of a table, as Prisma writes them. */
+function findSchemaNames(tokens: readonly Token[], tables: readonly string[]): number[] {
+  return tokens.flatMap(({ name }, at) => {
+    if (name !== 'main' || tokens[at + 1]?.text !== '.') return []
+    return tables.some((table) => table.toLowerCase() === tokens[at + 2]?.name) ? at : []
+  })
+}
+
+/** Whether `main` or one of those tables has another use, such as the name of an alias. */
+function needsSchemaNames(tokens: readonly Token[], schemaNames: readonly number[]): boolean {
+  const positions = new Set(schemaNames.flatMap((at) => [at, at + 2]))
+  const names = new Set([...positions].map((at) => tokens[at]?.name))
+  return tokens.some(({ name }, at) => names.has(name) && !positions.has(at))
+}
+
+function withoutSchemaNames(
+  sql: string,
+  tokens: readonly Token[],
+  schemaNames: readonly number[],
+): string {
   let query = ''
   let end = 0
-  for (const [at, { name, start }] of tokens.entries()) {
-    if (name !== 'main' || tokens[at + 1]?.text !== '.') continue
-    const next = tokens[at + 2]
-    // An alias can have the name `main` too.
-    if (!tables.some((table) => table.toLowerCase() === next?.name)) continue
-    query += `${sql.slice(end, start)} `
-    end = (next as Token).start
+  for (const at of schemaNames) {
+    query += `${sql.slice(end, (tokens[at] as Token).start)} `
+    end = (tokens[at + 2] as Token).start
   }
   return query + sql.slice(end)
 }

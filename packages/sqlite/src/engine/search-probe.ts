@@ -20,6 +20,8 @@ const matchesMax = 1000
 const bytesMax = 1024 * 1024
 /** `snippet` compares all occurrences of the terms in a row with each other. */
 const snippetStepsMax = 4_000_000
+/** `highlight` rereads its output at each occurrence, so a row counts with its size squared. */
+const highlightSquaresMax = 16_000 ** 2
 
 /** Matches a string (group 1) or a word (group 2) of a query, and a following mark (group 3). */
 const phrasePattern = /(?:"((?:[^"]|"")*)"|([\w\cZ\x80-\uffff]+))\s*([*:(])?/g
@@ -56,6 +58,7 @@ export function prepareSearchCheck(
   const pages = new SearchPages(name, schema)
   const matches = schema.prepare(matchesSql(name, Number(column), options, schema))
   const hasSnippet = program.some(({ p4 }) => p4.startsWith('snippet('))
+  const hasHighlight = program.some(({ p4 }) => p4.startsWith('highlight('))
   const tokenizer = options.get('tokenize')?.text ?? defaultTokenizer
   return (values) => {
     const text = textOf(query, values)
@@ -63,6 +66,7 @@ export function prepareSearchCheck(
     const terms = termsOf(text, (phrase) => tokenizers.split(tokenizer, phrase))
     if (terms.length > termsMax || !pages.areFew(terms)) return false
     const [count = 0, bytes = 0, squares = 0] = (matches.get(text) ?? []).map(Number)
+    if (hasHighlight && squares > highlightSquaresMax) return false
     // Each second byte of a row can be an occurrence of each term.
     const snippetSteps = hasSnippet ? (squares / 4) * terms.length ** 2 : 0
     return count <= matchesMax && bytes <= bytesMax && snippetSteps <= snippetStepsMax
@@ -95,11 +99,15 @@ function findSearchedTable(
 
 function termsOf(query: string, split: (phrase: string) => Uint8Array[]): TermRange[] {
   const ranges: TermRange[] = []
+  let lastTerm: Uint8Array | undefined
   for (const [, quoted, word = '', next] of query.matchAll(phrasePattern)) {
     const isSyntax = operators.test(word) || next === ':' || (word === 'NEAR' && next === '(')
     if (isSyntax || ranges.length > termsMax) continue
     const terms = split(quoted?.replaceAll('""', '"') ?? word)
-    ranges.push(...terms.map((term) => rangeOf(term, next === '*' && term === terms.at(-1))))
+    ranges.push(...terms.map((term) => rangeOf(term, false)))
+    // After a string without terms, as in `a + ""*`, the star belongs to the term before it.
+    lastTerm = terms.at(-1) ?? lastTerm
+    if (next === '*' && lastTerm !== undefined) ranges.splice(-1, 1, rangeOf(lastTerm, true))
   }
   return ranges
 }

@@ -13,6 +13,9 @@ const schema = `
   CREATE TABLE tags (name TEXT PRIMARY KEY, uses) WITHOUT ROWID;
   CREATE TABLE files (id INTEGER PRIMARY KEY, data TEXT, size);
   CREATE TABLE notes (text TEXT);
+  CREATE TABLE words (word TEXT);
+  CREATE TABLE answers ("true", question);
+  CREATE INDEX by_lower_word ON words (lower(word));
   CREATE INDEX by_author ON posts (author, score);
   CREATE VIEW all_files AS SELECT * FROM files;
   CREATE VIRTUAL TABLE search USING fts5 (body, content='posts', content_rowid='id');
@@ -23,9 +26,12 @@ const schema = `
   INSERT INTO tags ${numbers(6000)} SELECT 't' || i, i FROM n;
   INSERT INTO files ${numbers(10)} SELECT i, printf('%.*c', iif(i = 10, 2e6, 9), 'a'), i FROM n;
   INSERT INTO notes VALUES (printf('%.5000c', 'a'));
+  INSERT INTO words VALUES ('B'), (printf('%.5000c', 'a'));
+  INSERT INTO answers VALUES (0, 'a'), (1, 'b');
   INSERT INTO search (search) VALUES ('rebuild');
   INSERT INTO docs VALUES ('Running', 'fast cafés'), ('walking', 'slowly running');
   INSERT INTO docs VALUES ('large', printf('%.2000000c', ' '));
+  INSERT INTO docs VALUES ('medium', printf('%.100000c', ' '));
   INSERT INTO docs VALUES ('repeated', replace(printf('%.5000c', 'x'), 'x', 'x '));
   INSERT INTO docs (docs, rank) VALUES ('pgsz', 64);
   INSERT INTO docs ${numbers(9000)} SELECT 'other', iif(i % 2, 'odd', 'even') FROM n;
@@ -38,8 +44,9 @@ beforeAll(() => {
   if (!hasDriver()) return
   connection = new Connection(':memory:')
   connection.driver.exec(schema)
-  connection.refresh()
 })
+// This also forgets the stops of earlier tests.
+beforeEach(() => connection.reloadSchema())
 afterAll(() => connection?.close())
 
 /** Returns the result of a query; null if it needs a helper. */
@@ -82,6 +89,8 @@ const pages: Case[] = [
   ['SELECT author, count(*) FROM posts WHERE id <= 900 GROUP BY +author', []],
   ['SELECT * FROM files LIMIT 9', []],
   ['SELECT id FROM files LIMIT 10', []],
+  ['SELECT word FROM words WHERE lower(word) > ? LIMIT 1', ['ab']],
+  ['SELECT (SELECT main.users.id FROM (SELECT 0 AS id) users) FROM main.users LIMIT 2', []],
 ]
 
 const patterns: Case[] = [
@@ -103,6 +112,8 @@ const searches: Case[] = [
   ["SELECT snippet(docs, 1, '[', ']', '', 5) FROM docs WHERE docs MATCH ?", ['"fast cafe"']],
   ['SELECT * FROM docs WHERE title MATCH ? ORDER BY rank', ['runs']],
   ['SELECT * FROM docs WHERE docs MATCH ?', ['body : NEAR(run slowly) NOT fast']],
+  ["SELECT highlight(docs, 1, '[', ']') FROM docs(?)", ['fast']],
+  ['SELECT title FROM docs(?)', ['medium']],
   ['SELECT * FROM grams WHERE grams MATCH ?', ['cdef']],
 ]
 
@@ -139,12 +150,19 @@ test.each<Case>([
   ['SELECT * FROM all_files LIMIT 10', []],
   ['SELECT ? FROM posts LIMIT 1000', ['a'.repeat(100_000)]],
   ['SELECT random() FROM posts LIMIT 20', []],
+  ['SELECT question FROM answers WHERE true LIMIT 2', []],
   ['SELECT id FROM posts WHERE body LIKE ?', ['%none%']],
   ['SELECT id FROM files WHERE data LIKE ?', ['%b']],
   ['SELECT id FROM all_files WHERE id = 10 AND data LIKE ?', ['%b']],
   ['SELECT 1 FROM notes WHERE text LIKE ?', [`%${'a'.repeat(2000)}b`]],
   ['SELECT 1 FROM notes WHERE text GLOB ?', [`*${'a'.repeat(2000)}b`]],
   ["SELECT 1 FROM notes WHERE text LIKE '%' || text || 'b'", []],
+  ['SELECT 1 FROM words WHERE lower(word) LIKE ? ORDER BY lower(word)', [`%${'a'.repeat(2000)}b`]],
+  [
+    `WITH ids AS MATERIALIZED (SELECT id FROM users)
+      SELECT text LIKE ? FROM notes CROSS JOIN ids`,
+    ['%ab'],
+  ],
   ["SELECT group_concat(text) LIKE '%b' FROM notes, users", []],
   ['SELECT ? LIKE ?', ['a'.repeat(5000), `%${'a'.repeat(2000)}b`]],
   ['SELECT * FROM search WHERE search MATCH ? ORDER BY rank LIMIT 5', ['common']],
@@ -152,7 +170,9 @@ test.each<Case>([
   ['SELECT rowid FROM docs(?) LIMIT 1', ['odd even']],
   ['SELECT rowid FROM docs(?) LIMIT 2', ['"ODD Evens"']],
   ['SELECT rowid FROM docs(?) LIMIT 3', ['od* NOT other']],
+  ['SELECT rowid FROM docs(?) LIMIT 4', ['od + ""* NOT other']],
   ['SELECT * FROM docs WHERE docs MATCH ?', ['large']],
+  ["SELECT highlight(docs, 1, '[', ']') FROM docs(?)", ['medium']],
   ["SELECT snippet(docs, 1, '', '', '', 5) FROM docs WHERE docs MATCH ?", ['x']],
   ["SELECT 1 FROM users CROSS JOIN search WHERE search MATCH 'w1'", []],
   ['SELECT rowid FROM search WHERE search MATCH substr(?, 4)', ['"" common']],
@@ -173,6 +193,26 @@ test('a query is stopped when its few rows take long', () => {
   let checks = 0
   expect(read(sql, [], { startTimer: () => () => ++checks === 10 })).toBeNull()
   expect(checks).toBe(10)
+})
+
+test('a query is stopped when its rows take long after their sort', () => {
+  const sql = 'SELECT name FROM users ORDER BY name'
+  expect(read(sql)?.[1]).toHaveLength(300)
+  let checks = 0
+  expect(read(sql, [], { startTimer: () => () => ++checks === 400 })).toBeNull()
+  expect(read(sql)?.[1]).toHaveLength(300)
+})
+
+test('a scan whose values are in its SQL is not analyzed for each of them', () => {
+  const isAnalyzed = (id: number): boolean => {
+    const sql = `SELECT * FROM posts WHERE body = 'none ${id}' AND score > ${id}`
+    connection.query(sql)
+    const { preparations } = connection
+    expect(read(sql)).toBeNull()
+    return connection.preparations > preparations
+  }
+  const ids = Array.from({ length: 20 }, (_, id) => id)
+  expect(ids.filter(isAnalyzed)).toEqual([0, 1, 3, 6, 11])
 })
 
 test('a query that keeps being stopped is skipped for a while, but not after one stop', () => {
