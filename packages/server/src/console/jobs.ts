@@ -1,7 +1,8 @@
 /** Reads the jobs of a queue: a page with the starts of their texts, or one complete job. */
-import { OptionError } from 'kontiki'
+import { KontikiError, OptionError } from 'kontiki'
 import {
   bytesOf,
+  countJobs,
   type Job,
   jobFilters,
   listJobs,
@@ -13,6 +14,9 @@ import type { JobDetails, JobPage, JobRow, ShownJob } from './messages.ts'
 
 const rowsMax = 50
 
+/** A search for retrying jobs can read every delayed job, and the page repeats it each second. */
+const searchedJobsMax = 10_000
+
 /** Lists ended jobs from the latest, and other jobs in the order in which they start. */
 export async function readJobPage(
   queue: QueueReader,
@@ -23,6 +27,7 @@ export async function readJobPage(
   if (filter === undefined) {
     throw new OptionError('state', `must be one of ${jobFilters.join(', ')}`)
   }
+  if (filter === 'retrying') await requireFewDelayedJobs(queue)
   const newestFirst = filter === 'failed' || filter === 'done'
   const rows: JobRow[] = []
   for await (const job of listJobs(queue, filter, {
@@ -36,6 +41,14 @@ export async function readJobPage(
     rows.push({ ...shownJob(queue, job), error: error ?? null, data: input ?? result ?? null })
   }
   return { rows: rows.slice(0, rowsMax), next: rows.length > rowsMax ? skip + rowsMax : null }
+}
+
+async function requireFewDelayedJobs(queue: QueueReader): Promise<void> {
+  const { delayed } = await countJobs(queue, ['delayed'])
+  if (delayed <= searchedJobsMax) return
+  const problem = `the console searches at most ${searchedJobsMax} delayed jobs for retrying ones`
+  const remedy = 'open Delayed, which includes them, or run kontiki queue jobs NAME retrying'
+  throw new KontikiError('TOO_LARGE', 'notApplied', `${problem}: ${remedy}`)
 }
 
 export async function readJobDetails(queue: QueueReader, id: string): Promise<JobDetails | null> {

@@ -91,6 +91,17 @@ test('failed jobs are listed in a small answer, and are retried or cancelled onc
   ])
 })
 
+test('the search for retrying jobs is refused among very many delayed ones', async () => {
+  const { store, call, post } = await open()
+  const add = () => store.queue('mails').add(null, { delay: '1h' })
+  for (let round = 0; round < 20; round++) await Promise.all(Array.from({ length: 500 }, add))
+  const request = { queue: 'mails', state: 'retrying', skip: 0 } as const
+  expect(await call('jobs', request)).toEqual({ rows: [], next: null })
+  await add()
+  expect(await (await post('jobs', request)).text()).toContain('at most 10000 delayed jobs')
+  expect((await call('jobs', { ...request, state: 'delayed' })).rows).toHaveLength(50)
+})
+
 test('the health says how many queues it does not name', async () => {
   const { store, health } = await open()
   for (const name of 'abcdefg') await store.queue(name).pause()
