@@ -12,6 +12,9 @@ const tableRowsMax = 50
 const tablesMax = 50
 const timeoutMs = 5000
 
+/** The text is parsed on the member's event loop, where megabytes would take seconds. */
+const sqlLengthMax = 100_000
+
 /** The first words of SQLite's statements that are never queries. */
 const otherVerbs = new Set([
   ...['insert', 'replace', 'update', 'delete', 'create', 'drop', 'alter', 'reindex', 'analyze'],
@@ -78,6 +81,10 @@ export async function readTable(db: Database, table: string, skip: number): Prom
 function requireQuery(sql: string): void {
   const [first] = tokensOf(sql, 1)
   if (otherVerbs.has(first?.text ?? '')) throw onlyQueriesError()
+  if (sql.length > sqlLengthMax) {
+    const problem = `a query in the console can have at most ${sqlLengthMax} characters`
+    throw new SqlError('TOO_LARGE', `${problem}: use kontiki sql for a longer one`)
+  }
   if (isRead(sql)) return
   const isWith = first?.text === 'with'
   const words = tokensOf(sql).flatMap(({ text, depth }) => (depth === 0 ? text : []))

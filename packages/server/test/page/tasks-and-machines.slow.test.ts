@@ -186,6 +186,14 @@ test('the SQL prompt tells a syntax error from a statement that is no query', as
   }
 })
 
+test('the SQL prompt refuses a very long text before it parses it', async () => {
+  const { call, post } = await open()
+  const sql = 'SELECT 1'.padEnd(100_000)
+  expect((await call('sql', { database: 'db', sql })).rowCount).toBe(1)
+  const pasted = await post('sql', { database: 'db', sql: '1,'.repeat(50_001) })
+  expect(await pasted.text()).toContain('at most 100000 characters')
+})
+
 test('the pages of a table contain each row that fits into a result', async () => {
   const { store, call } = await open()
   const { db } = store.machines
@@ -225,9 +233,13 @@ test('the roles decide who sees a task, runs it, and queries a database', async 
     await waitFor('the change', () => member.propose({ kind: 'access', change }))
   }
   expect((await call('tasks', {}, 'reader')).rows).toMatchObject([{ name: 'mine' }])
-  const query = { database: 'db', sql: 'SELECT * FROM notes' }
-  expect((await post('sql', query, 'reader')).status).toBe(200)
-  expect((await post('sql', query, 'writer')).status).toBe(403)
+  const query = { database: 'db', sql: 'SELECT * FROM notes', table: 'notes' }
+  for (const name of ['sql', 'tables', 'table']) {
+    expect((await post(name, query, 'reader')).status, name).toBe(200)
+    expect((await post(name, query, 'writer')).status, name).toBe(403)
+  }
+  const injected = await post('table', { ...query, table: 'notes" --' }, 'reader')
+  expect(await injected.text()).toContain('no such table: notes" --')
   expect((await post('run', { task: 'mine' }, 'reader')).status).toBe(403)
   expect((await post('run', { task: 'other' }, 'writer')).status).toBe(403)
   expect([runs, audited, member.machine.describe().leases]).toEqual([0, [], 0])
