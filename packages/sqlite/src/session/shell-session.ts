@@ -2,6 +2,7 @@
 import { KontikiError, type OperationSettings } from 'kontiki'
 import type { Database } from '../client/database.ts'
 import { literalBinder, withLiteralsBound } from '../client/literal-inserts.ts'
+import { isTooLargeToSend } from '../client/route.ts'
 import { type OpenTransaction, runScript } from '../client/transaction.ts'
 import { needsEarlierInsert } from '../engine/counters.ts'
 import { refusal, SqlError } from '../engine/errors.ts'
@@ -18,9 +19,18 @@ import {
 /** Fewer inserts do not repay the query for `batchObstacles`. */
 const batchedInsertsMin = 10
 
-/** Finds definitions with which an insert could have another effect in a batch than alone. */
+/**
+ * Finds definitions with which an insert could have another effect in a batch than alone: deferred
+ * keys, counters, and fractions of a second, because a batch has one time. It also finds triggers
+ * on inserts, which can make a batch so slow that it delays all other writes.
+ */
 const batchObstacles = `SELECT 1 FROM sqlite_schema WHERE sql LIKE '%deferred%'
-  OR sql LIKE '%last_insert_rowid%' OR sql LIKE '%changes%(%)%' LIMIT 1`
+  OR sql LIKE '%last_insert_rowid%' OR sql LIKE '%changes%(%)%'
+  OR sql LIKE '%subsec%' OR sql LIKE '%julianday%' OR sql GLOB '*%[fJ]*'
+  OR (type = 'trigger' AND sql LIKE '%insert%') LIMIT 1`
+
+/** Replacing a row can scan each table that refers to it. */
+const replacePattern = /^(insert or )?replace/i
 
 /** Runs statements in its open transaction if it has one, and otherwise one by one. */
 export class ShellSession {
@@ -79,6 +89,7 @@ export class ShellSession {
       if (!(error instanceof KontikiError)) throw error
       // One by one, the inserts before the failing one stay, and the error is that of its line.
       if (error instanceof SqlError && error.outcome === 'notApplied') return null
+      if (isTooLargeToSend(error)) return null
       if (error.outcome === 'unknown')
         error.message += `; it was sent together with the next ${inserts.length - 1} statements`
       throw error
@@ -91,7 +102,7 @@ function runsOfInserts(texts: readonly string[]): string[][] {
   const runs: string[][] = []
   let inserts: string[] | null = null
   for (const sql of texts) {
-    if (withLiteralsBound({ sql, params: [] }).sql === sql) {
+    if (replacePattern.test(sql) || withLiteralsBound({ sql, params: [] }).sql === sql) {
       inserts = null
       runs.push([sql])
     } else if (inserts === null) {

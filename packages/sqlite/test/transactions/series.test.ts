@@ -1,5 +1,6 @@
 /** Statements that are sent together, or run without a wait, have the effect of single ones. */
 import { promiseHooks } from 'node:v8'
+import { KontikiError } from 'kontiki'
 import { Random } from 'kontiki/internal/base/random.js'
 import { beforeEach, expect, test, vi } from 'vitest'
 import { decodeRequest, isRequest } from '../../src/engine/requests.ts'
@@ -133,6 +134,43 @@ test.for(['SELECT 1', 'BEGIN'])('a script after %s is sent together', async (sta
   if (session.inTransaction) await session.execute('COMMIT')
   expect(kinds.length + copy.log.length).toBeLessThan(10)
   expect(await db.get('SELECT count(*) AS n FROM t')).toEqual({ n: 100 })
+})
+
+const notes = (verb = 'INSERT') => range(20).map((i) => `${verb} INTO t (note) VALUES (${i})`)
+const withDefault = (value: string) => [`CREATE TABLE t (note, time DEFAULT (${value}))`]
+const trigger = (event: string) =>
+  `CREATE TRIGGER count AFTER ${event} ON t BEGIN SELECT count(*) FROM t; END`
+
+test.for([
+  { what: 'seconds', schema: withDefault('CURRENT_TIMESTAMP'), commits: 1 },
+  { what: 'formatted seconds', schema: withDefault("strftime('%s')"), commits: 1 },
+  { what: 'milliseconds', schema: withDefault("unixepoch('subsec')"), commits: 20 },
+  { what: 'formatted milliseconds', schema: withDefault("strftime('%H:%M:%f')"), commits: 20 },
+  { what: 'Julian days', schema: withDefault('julianday()'), commits: 20 },
+  { what: 'a trigger on updates', schema: [parent, trigger('UPDATE')], commits: 1 },
+  { what: 'a trigger on inserts', schema: [parent, trigger('INSERT')], commits: 20 },
+  { what: 'OR IGNORE', verb: 'INSERT OR IGNORE', commits: 1 },
+  { what: 'OR REPLACE', verb: 'INSERT OR REPLACE', commits: 20 },
+  { what: 'REPLACE', verb: 'replace', commits: 20 },
+])('20 inserts with $what have $commits commits', async ({ schema, verb, commits }) => {
+  const copy = await open(schema)
+  const session = new ShellSession(copy.db)
+  await session.execute('DELETE FROM t')
+  const entriesBefore = copy.log.length
+  await session.executeChanges(notes(verb), () => {})
+  expect(copy.log.length - entriesBefore).toBe(commits)
+})
+
+test('inserts that together exceed a low commandBytesMax are sent one by one', async () => {
+  const copy = await open()
+  const db = copy.connect({
+    async propose(bytes, settings) {
+      if (bytes.length > 300) throw new KontikiError('TOO_LARGE', 'notApplied', 'too large')
+      return await copy.route.propose(bytes, settings)
+    },
+  })
+  await new ShellSession(db).executeChanges(notes(), () => {})
+  expect((await db.table('SELECT note FROM t')).rows.flat()).toEqual(range(20))
 })
 
 test("a statement in a member's transaction needs few promises", async () => {
