@@ -240,10 +240,11 @@ async function runScript(shell: Shell, text: string | undefined): Promise<void> 
   const { db, session, flags } = shell
   const input = text === undefined ? process.stdin : Readable.from([Buffer.from(text)])
   const hasLines = text === undefined || text.trim().includes('\n')
+  const target = { db, showProgress, importFile: (path: string) => importFile(db, path, {}) }
   /** The statements that have been read, and have not succeeded yet. */
   const pending: StatementToRun[] = []
   try {
-    for await (const statement of loadLeadingDump(db, readScript(input))) {
+    for await (const statement of loadLeadingDump(target, readScript(input))) {
       const { sql, joinsNext } = statement
       if (sql === '.quit') break
       pending.push(statement)

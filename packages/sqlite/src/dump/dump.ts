@@ -26,6 +26,14 @@ export interface StatementToRun extends ScriptStatement {
   readonly recover?: (error: unknown) => Promise<void>
 }
 
+/** The database that gets a dump, and the ways to show the progress of a long one. */
+export interface DumpTarget {
+  readonly db: Database
+  /** Shows the current text of `progress` until the returned function is called. */
+  showProgress(progress: () => string): () => void
+  importFile(path: string): Promise<void>
+}
+
 const headerRemedy = `if it is a whole dump, add the first line ${sqlite3Format.header[0]};`
 
 const namesQuery = `SELECT name FROM sqlite_schema
@@ -41,7 +49,7 @@ const dumpPauseMsMax = 3000
  * run: those after the dump, or all of a script that is not a dump.
  */
 export async function* loadLeadingDump(
-  db: Database,
+  target: DumpTarget,
   input: AsyncGenerator<ScriptStatement>,
 ): AsyncGenerator<StatementToRun> {
   const script = withFramedExport(input)
@@ -49,26 +57,26 @@ export async function* loadLeadingDump(
   await reader.readAhead(inputPauseMs)
   const { finding, format, head, dump } = reader
   const isForLoader = format.isCertain || head.some(({ sql }) => needsLoader(sql))
-  if (head[0]?.isFrame) yield* loadExport(db, reader)
-  else if (finding === 'largeDump') await importDump(db, dump)
-  else if (finding === 'smallDump' && isForLoader) await loadAsBatch(db, dump)
+  if (head[0]?.isFrame) yield* loadExport(target, reader)
+  else if (finding === 'largeDump') await importDump(target, dump)
+  else if (finding === 'smallDump' && isForLoader) await loadAsBatch(target, dump)
   else if (format.isCertain) yield* head
-  else yield* runOrLoad(db, reader)
+  else yield* runOrLoad(target, reader)
   yield* script
 }
 
 /** Loads an export of D1 at once if that is possible. Otherwise it yields the statements. */
-async function* loadExport(db: Database, reader: DumpReader): AsyncGenerator<StatementToRun> {
+async function* loadExport(target: DumpTarget, reader: DumpReader): AsyncGenerator<StatementToRun> {
   const { finding, dump } = reader
   if (finding === 'largeDump') {
-    if (await isReadyForImport(db)) await importDump(db, dump)
+    if (await isReadyForImport(target.db)) await importDump(target, dump)
     else yield* runExport(dump)
     return
   }
   const isSelfContained = selfContainedCheck()
   const canImport = dump.body.every(({ sql, isFrame }) => isFrame || isSelfContained(sql))
   try {
-    await loadAsBatch(db, dump, { canImport })
+    await loadAsBatch(target, dump, { canImport })
   } catch (error) {
     if (!(error instanceof SqlError) || error.outcome !== 'notApplied') throw error
     if (!['TOO_LARGE', 'TOO_MUCH_WORK', 'TIMEOUT'].includes(error.code)) throw error
@@ -100,7 +108,7 @@ async function* runExport({ body, rest }: Dump): AsyncGenerator<StatementToRun> 
 }
 
 /** Yields a transaction as it is written. If that fails as a valid dump can, it is loaded. */
-async function* runOrLoad(db: Database, reader: DumpReader): AsyncGenerator<StatementToRun> {
+async function* runOrLoad(target: DumpTarget, reader: DumpReader): AsyncGenerator<StatementToRun> {
   let isLoaded = false
   for (let i = 0; !isLoaded; i++) {
     if (i === reader.head.length) await reader.readNext()
@@ -108,7 +116,7 @@ async function* runOrLoad(db: Database, reader: DumpReader): AsyncGenerator<Stat
     if (statement === undefined) return
     const recover = async (error: unknown): Promise<void> => {
       if (!canHappenToDump(error, statement)) throw error
-      await loadAfterError(db, reader, error)
+      await loadAfterError(target, reader, error)
       isLoaded = true
     }
     const dump = reader.finding === 'noDump' ? [] : reader.head
@@ -118,7 +126,11 @@ async function* runOrLoad(db: Database, reader: DumpReader): AsyncGenerator<Stat
   }
 }
 
-async function loadAfterError(db: Database, reader: DumpReader, error: SqlError): Promise<void> {
+async function loadAfterError(
+  target: DumpTarget,
+  reader: DumpReader,
+  error: SqlError,
+): Promise<void> {
   await reader.readAhead(dumpPauseMsMax)
   const { finding, dump } = reader
   if (finding === 'noDump') throw error
@@ -128,7 +140,7 @@ async function loadAfterError(db: Database, reader: DumpReader, error: SqlError)
     throw new SqlError(error.code, `${problem}; its first error was: ${error.message}`)
   }
   const load = finding === 'largeDump' ? importDump : loadAsBatch
-  await load(db, dump).catch((second: unknown) => {
+  await load(target, dump).catch((second: unknown) => {
     if (!(second instanceof SqlError) || second.outcome !== 'notApplied') throw second
     const problem = `${error.message}; the script does not load as a dump either`
     throw new SqlError(error.code, `${problem}: ${second.message}`)
@@ -143,7 +155,11 @@ function canHappenToDump(error: unknown, { sql }: ScriptStatement): error is Sql
   return codes.includes(error.code) || /no such table|foreign key mismatch/.test(error.message)
 }
 
-async function loadAsBatch(db: Database, dump: Dump, { canImport = true } = {}): Promise<void> {
+async function loadAsBatch(
+  target: DumpTarget,
+  dump: Dump,
+  { canImport = true } = {},
+): Promise<void> {
   const body = dump.body
     .slice(0, -1)
     .filter(({ sql }) => !isStatistics(sql) && !isCounterSetUp(sql))
@@ -157,7 +173,7 @@ async function loadAsBatch(db: Database, dump: Dump, { canImport = true } = {}):
     ...body.filter((statement) => !isOfTable(statement)),
   ]
   try {
-    await db.batch(statements.map(({ sql }) => ({ sql: sparingOtherCounters(sql, body) })))
+    await target.db.batch(statements.map(({ sql }) => ({ sql: sparingOtherCounters(sql, body) })))
   } catch (error) {
     if (!(error instanceof SqlError) || error.outcome !== 'notApplied') throw error
     // An import does not check foreign keys, and this script has not turned them off.
@@ -168,15 +184,15 @@ async function loadAsBatch(db: Database, dump: Dump, { canImport = true } = {}):
     const place = line === undefined ? '' : `line ${line}: `
     if (!canImport) throw new SqlError(error.code, place + error.message)
     // Fall back to an import, which can also fill tables that migrations have created.
-    await importDump(db, dump).catch((second: unknown) => {
+    await importDump(target, dump).catch((second: unknown) => {
       if (!(second instanceof SqlError) || second.code !== 'REFUSED') throw second
       throw new SqlError(error.code, `${place}${error.message}; ${second.message}`)
     })
   }
 }
 
-async function importDump(db: Database, dump: Dump): Promise<void> {
-  const existing = (await db.table(namesQuery)).rows.flat()
+async function importDump(target: DumpTarget, dump: Dump): Promise<void> {
+  const existing = (await target.db.table(namesQuery)).rows.flat()
   if (existing.length > 0 && !dump.format.isCertain) {
     throw refusal('replacing the database by the script', headerRemedy)
   }
@@ -184,24 +200,31 @@ async function importDump(db: Database, dump: Dump): Promise<void> {
   try {
     const path = join(folder, 'dump.sqlite')
     const file = openDriver(path)
+    const reached = { line: 1 }
+    const hideProgress = target.showProgress(() => `reading the dump: line ${reached.line}`)
     try {
-      await runDumpInFile(file, dump)
+      await runDumpInFile(file, dump, reached)
       const dumped = new Set(file.prepare(namesQuery).all().flat())
       const lost = existing.find((name) => !dumped.has(name))
       if (lost !== undefined) {
         throw refusal('replacing the database by the dump', `the dump lacks ${lost}`)
       }
     } finally {
+      hideProgress()
       file.close()
     }
-    await db.import(path)
+    await target.importFile(path)
   } finally {
     rmSync(folder, { recursive: true, force: true })
   }
 }
 
-/** Runs the statements of a dump in a file, up to its COMMIT. */
-async function runDumpInFile(file: Driver, { format, body, rest }: Dump): Promise<void> {
+/** Runs the statements of a dump in a file, up to its COMMIT. Keeps `reached` current. */
+async function runDumpInFile(
+  file: Driver,
+  { format, body, rest }: Dump,
+  reached: { line: number },
+): Promise<void> {
   const isDumpStatement = format.newCheck()
   const virtualTables = new Set<string | null>()
   file.allowSchemaWrites()
@@ -212,6 +235,7 @@ async function runDumpInFile(file: Driver, { format, body, rest }: Dump): Promis
       throw new SqlError('BAD_INPUT', 'the dump ends before its COMMIT, so nothing was loaded')
     }
     const { sql, line, isFrame } = statement
+    reached.line = line
     try {
       if (sql !== 'COMMIT' && !isFrame && !isDumpStatement(sql)) {
         throw new Error('a complete dump has no such statement, so nothing was loaded')

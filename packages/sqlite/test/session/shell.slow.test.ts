@@ -320,7 +320,36 @@ test('an export of D1 that takes too long as one write runs statement by stateme
     yield { sql: insert, line: 2 }
   }
   const remaining: string[] = []
-  for await (const { sql } of loadLeadingDump(db, script())) remaining.push(sql)
+  const target = { db, showProgress: vi.fn(), importFile: vi.fn() }
+  for await (const { sql } of loadLeadingDump(target, script())) remaining.push(sql)
   expect(remaining).toEqual([insert])
   expect(db.batch).toHaveBeenCalledOnce()
+})
+
+test('a long dump shows the line that it has reached, until its import begins', async () => {
+  const { db, rows } = await start()
+  let progress: (() => string) | null = null
+  const showProgress = (text: () => string) => {
+    progress = text
+    return () => {
+      progress = null
+    }
+  }
+  const shown: (string | undefined)[] = []
+  const insert = `INSERT INTO t VALUES('${'x'.repeat(300_000)}')`
+  const head = ['PRAGMA foreign_keys=OFF', 'BEGIN TRANSACTION', 'CREATE TABLE t (v)']
+  async function* script() {
+    for (const [at, sql] of [...head, ...Array(5).fill(insert), 'COMMIT'].entries()) {
+      shown.push(progress?.())
+      yield { sql, line: at + 1 }
+    }
+  }
+  const importFile = (path: string): Promise<void> => {
+    shown.push(progress?.())
+    return db.import(path)
+  }
+  await loadLeadingDump({ db, showProgress, importFile }, script()).next()
+  const lines = [7, 8].map((line) => `reading the dump: line ${line}`)
+  expect(shown.slice(-3)).toEqual([...lines, undefined])
+  expect(await rows('SELECT count(*) FROM t')).toEqual([[5]])
 })
