@@ -2,8 +2,8 @@
  * Splits a byte stream into frames, and combines frames into batches for sending. A frame is a
  * length of four bytes, big-endian, followed by that number of bytes. The highest bit of the length
  * marks a control frame of the transport itself. A length above the limit is rejected before any
- * byte of the frame is stored. For an incomplete frame, at most twice the received size is
- * allocated.
+ * byte of the frame is stored. An incomplete frame gets at most twice as much memory as has arrived
+ * of it, or as the incomplete frame before it had.
  */
 import { assert } from '../base/assert.ts'
 import type { ByteAccount } from './byte-budget.ts'
@@ -45,6 +45,8 @@ export class FrameReader {
   /** The buffer of the incomplete frame, and the number of bytes received. */
   #partialFrame: Uint8Array | null = null
   #partialFrameBytes = 0
+  /** The length of the last frame that has arrived in several chunks. */
+  #lastPartialLength = 0
   #length = 0
   #isControl = false
   #isStopped = false
@@ -153,7 +155,9 @@ export class FrameReader {
 
   /** Allocates the buffer for a frame of which `arrived` bytes have been received. */
   #beginPartialFrame(arrived: number): boolean {
-    const size = Math.min(this.#length, Math.max(initialBufferBytes, arrived * 2))
+    // The parts of a transfer are alike, so after the first, no buffer has to grow by copying.
+    const expected = Math.max(arrived, this.#lastPartialLength)
+    const size = Math.min(this.#length, Math.max(initialBufferBytes, expected * 2))
     if (!this.#budget.take(size)) return false
     this.#partialFrame = new Uint8Array(size)
     this.#partialFrameBytes = 0
@@ -185,6 +189,7 @@ export class FrameReader {
   #completePartialFrame(): void {
     const part = this.#partialFrame as Uint8Array
     this.#partialFrame = null
+    this.#lastPartialLength = part.length
     this.#budget.give(part.length)
     this.frames++
     this.#onFrame(part, this.#isControl)

@@ -84,6 +84,7 @@ const codecs: { readonly [Type in FieldType]: FieldCodec } = {
   number: numberCodec,
   session: numberCodec,
   bytes: { read: bytesOf, write: (value) => value },
+  part: { read: partOf, write: (value) => value },
   text: textCodec,
   details: textCodec,
   flag: { read: (field: boolean | null) => field === true, write: (value) => value },
@@ -119,6 +120,10 @@ function toWellFormed(value: string): string {
 /** Returns a copy, so that a small field does not keep the whole received buffer in memory. */
 function bytesOf(bytes: Uint8Array | null | undefined): Uint8Array {
   return bytes && bytes.length > 0 ? new Uint8Array(bytes) : noBytes
+}
+
+function partOf(bytes: Uint8Array | null | undefined): Uint8Array {
+  return bytes?.length ? new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length) : noBytes
 }
 
 /* Message layouts: one request and one response for each method in `clientMethods`. */
@@ -158,7 +163,7 @@ function addLayout(
   const fields = Object.entries<FieldType>({ requestId: 'number', ...types }).map(
     ([name, type]) => ({ name, member: name.charAt(0).toUpperCase() + name.slice(1), type }),
   )
-  const checked = fields.filter(({ type }) => ['session', 'bytes', 'text'].includes(type))
+  const checked = fields.filter(({ type }) => ['session', 'bytes', 'part', 'text'].includes(type))
   const layout = { method, kind, member, fields, checked }
   layouts.set(kind, layout).set(member, layout)
 }

@@ -37,6 +37,8 @@ export interface FieldValues {
   readonly session: number
   /** Bytes. In a response, they are empty unless the status is `ok`. */
   readonly bytes: Uint8Array
+  /** Like `bytes`, for a part of a file. It fills its message, so it is decoded without a copy. */
+  readonly part: Uint8Array
   /** A string. In a response, it is empty unless the status is `ok`. */
   readonly text: string
   /** Text that a response with any status may contain. */
@@ -189,7 +191,7 @@ export const clientMethods = {
       /** CRC-32 of the snapshot from its beginning to the end of this part. */
       checksum: 'number',
       /** The bytes from the offset on. Empty only at the end. */
-      data: 'bytes',
+      data: 'part',
     },
   },
   /** Authenticates the connection. After a failed login, its requests are `denied`. */

@@ -164,6 +164,19 @@ describe('a stream that cannot be continued', () => {
     expect(budget.bytes).toBe(0)
   })
 
+  test('allocates a frame at once, up to twice the length of the one before', () => {
+    const budget = new ByteBudget(Number.MAX_SAFE_INTEGER)
+    const reader = new FrameReader(2 ** 30, budget, () => undefined)
+    const allocated = [0x10, 0x11, 0x80].map((pages) => {
+      reader.read(Uint8Array.of(0, 0, pages, 0))
+      const { bytes } = budget
+      reader.read(new Uint8Array(pages * 256))
+      return bytes
+    })
+    expect(allocated).toEqual([1024, 0x1100, 0x2200])
+    expect([reader.frames, budget.bytes]).toEqual([3, 0])
+  })
+
   test('has too many incomplete frames, which share one limit', () => {
     const budget = new ByteBudget(3000)
     const readers = [1, 2, 3].map(() => new FrameReader(10_000, budget, () => undefined))

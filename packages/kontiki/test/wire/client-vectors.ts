@@ -103,6 +103,7 @@ const anyValue: { readonly [type: string]: fc.Arbitrary<unknown> } = {
   number: fc.oneof(fc.constant(0), anyNumber),
   session: anyNumber,
   bytes: fc.uint8Array({ maxLength: 300 }),
+  part: fc.uint8Array({ maxLength: 300 }),
   text: anyText,
   details: anyText,
   flag: fc.boolean(),
