@@ -58,10 +58,52 @@ test.each([
   ['a rebuild without foreign keys', [`PRAGMA foreign_keys = OFF; ${rebuild}`], null],
   ['a rebuild that must keep its children', [rebuild], null],
   ['a cascade after a rebuild', [rebuild, 'DELETE FROM parent'], null],
+  [
+    'a dropped parent that only the next script brings back',
+    [
+      'INSERT INTO late VALUES (1)',
+      'DROP TABLE parent',
+      "CREATE TABLE parent (id INTEGER PRIMARY KEY, name); INSERT INTO parent VALUES (1, 'b')",
+    ],
+    /^SQLITE_CONSTRAINT_FOREIGNKEY migration 13: /,
+  ],
+  [
+    'a trigger that breaks a deferred key',
+    [
+      'CREATE TRIGGER orphan AFTER INSERT ON a0 BEGIN INSERT INTO late VALUES (2); END',
+      'INSERT INTO a0 VALUES (2)',
+      "INSERT INTO parent VALUES (2, 'b')",
+    ],
+    /^SQLITE_CONSTRAINT_FOREIGNKEY migration 13: /,
+  ],
+  [
+    'a conflict that rolls back',
+    ["INSERT OR ROLLBACK INTO parent VALUES (1, 'b')"],
+    /^SQLITE_CONSTRAINT_PRIMARYKEY migration 12: /,
+  ],
+  [
+    'a trigger that reads the last rowid',
+    [
+      `CREATE TRIGGER follow AFTER INSERT ON a0
+        BEGIN INSERT INTO parent VALUES (NULL, last_insert_rowid() || ' ' || changes()); END`,
+      'INSERT INTO a0 VALUES (2)',
+    ],
+    null,
+  ],
+  [
+    'a full-text index',
+    [
+      'CREATE VIRTUAL TABLE words USING fts5(v)',
+      "INSERT INTO words VALUES ('a')",
+      "INSERT INTO words VALUES ('b')",
+      'INSERT INTO parent SELECT NULL, hex(block) FROM words_data',
+    ],
+    null,
+  ],
   ['a count of changes', ['INSERT INTO parent VALUES (5, changes())'], null],
   ['a last rowid', ['INSERT INTO parent VALUES (5, last_insert_rowid())'], /^REFUSED migration 12/],
 ])('a list with %s ends as if each script came in its own deploy', async (_, scripts, error) => {
-  const all = [family, ...tables('a'), ...scripts, ...tables('b')]
+  const all = [family, ...tables('a'), ...scripts, ...tables('b', 2)]
   const singly = await outcomeOf(all.map((_, at) => all.slice(0, at + 1)))
   expect(singly.error).toEqual(error === null ? undefined : expect.stringMatching(error))
   expect(await outcomeOf([all])).toEqual(singly)
