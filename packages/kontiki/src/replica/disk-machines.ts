@@ -325,6 +325,9 @@ export class DiskMachines implements DiskHost {
       this.#fullSnapshotIndex = this.snapshotIndex
       this.#replacedSnapshot = null
       this.#nextSnapshotDueAt = this.now() + pauseMs
+    } else if (this.#isReplacingFull) {
+      // The snapshot that was due exists, so the next backup need not wait for its retry.
+      this.#nextSnapshotDueAt = 0
     }
     this.#isReplacingFull = false
     this.#isTakingSnapshot = false

@@ -80,6 +80,27 @@ test.each([
 })
 
 test.each([
+  ['has succeeded', { lastIndex: 2, size: 1 }, true],
+  ['has failed', null, false],
+])('if the replacement of a copy %s, the next is due at once: %j, %s', (_, small, isDue) => {
+  const state = { now: 0, role: { kind: 'follower' }, ...timeouts(200) }
+  const store: { latest: object | null } = { latest: null }
+  const parts = { runners: new Map(), store, state: () => state }
+  const disks = new DiskMachines(parts as unknown as Parts)
+  disks.ensureFullSnapshot(null)
+  disks.beginSnapshot(1)
+  store.latest = { lastIndex: 1, size: 1 }
+  disks.endSnapshot()
+  state.now = 4000
+  expect(disks.claimDueSnapshot()).toBe(true)
+  disks.beginSnapshot(2)
+  store.latest = small ?? store.latest
+  disks.endSnapshot()
+  disks.ensureFullSnapshot(null)
+  expect(disks.claimDueSnapshot()).toBe(isDue)
+})
+
+test.each([
   ['b', true],
   [null, false],
 ])('a copy that %s waits for is confirmed for a member: %s', (peer, isForMember) => {
