@@ -4,7 +4,7 @@ import { createHash } from 'node:crypto'
 import { ByteReader } from 'kontiki/internal/base/byte-reader.js'
 import { isBytes } from 'kontiki/internal/base/realms.js'
 import type { Position } from './checksum.ts'
-import { decode, encode, malformed } from './values.ts'
+import { decode, decodeWithViews, encode, leadingTextOf, malformed } from './values.ts'
 
 export type Step = readonly [sql: string, params: unknown, expectRows: number | null]
 
@@ -124,8 +124,14 @@ export function matchesShape(values: unknown, checks: readonly Check[] | undefin
   return checks.every((check, i) => check(values[i]))
 }
 
+/** Only SQLite receives the blobs of these commands. A procedure could change or keep its own. */
+const kindsWithViews: readonly unknown[] = ['write', 'batch', 'commit', 'piece', 'part']
+const viewBytesMin = 4096
+
+/** The large blobs of a command can be views of `bytes`. */
 export function decodeCommand(bytes: Uint8Array): Command {
-  const command = decode(bytes)
+  const hasViews = bytes.length > viewBytesMin && kindsWithViews.includes(leadingTextOf(bytes))
+  const command = hasViews ? decodeWithViews(bytes, viewBytesMin) : decode(bytes)
   const [kind, ...rest] = Array.isArray(command) ? command : []
   if (!isValidCommand(kind, rest)) throw malformed()
   return command as Command

@@ -183,16 +183,28 @@ export function badValue(value: unknown): SqlError {
 
 /** Decodes bytes from any source. Throws a SqlError if they are malformed. */
 export function decode(bytes: Uint8Array): unknown {
+  return decodeWithViews(bytes, Infinity)
+}
+
+/** Like `decode`, but a blob of `viewBytesMin` or more is a view of `bytes`, and not a copy. */
+export function decodeWithViews(bytes: Uint8Array, viewBytesMin: number): unknown {
   const reader = new ByteReader(bytes)
-  const value = read(reader, 0)
+  const value = read(reader, 0, viewBytesMin)
   if (!reader.isComplete) throw malformed()
   return value
+}
+
+/** Returns the text with which an encoded array begins, without reading the other items. */
+export function leadingTextOf(bytes: Uint8Array): string | null {
+  const reader = new ByteReader(bytes)
+  const hasText = reader.byte() === arrayTag && reader.number() > 0 && reader.byte() === tags.text
+  return hasText ? reader.text() : null
 }
 
 export function decodeEach(bytes: Uint8Array): unknown[] {
   const reader = new ByteReader(bytes)
   const values: unknown[] = []
-  while (!reader.isComplete) values.push(read(reader, 0))
+  while (!reader.isComplete) values.push(read(reader, 0, Infinity))
   return values
 }
 
@@ -201,14 +213,14 @@ export function malformed(): SqlError {
   return new SqlError('BAD_INPUT', 'the request is not one for this database')
 }
 
-function read(reader: ByteReader, depth: number): unknown {
+function read(reader: ByteReader, depth: number, viewBytesMin: number): unknown {
   const tag = reader.byte()
   if (reader.hasFailed || depth > depthMax) throw malformed()
   if (tag === tags.null) return null
   if (tag === tags.count) return reader.number()
   if (tag === tags.false || tag === tags.true) return tag === tags.true
   if (tag === tags.text) return textOf(reader.bytes())
-  if (tag === tags.bytes) return Buffer.from(reader.bytes())
+  if (tag === tags.bytes) return blobOf(reader.bytes(), viewBytesMin)
   if (tag === tags.float) {
     floatBytes.set(reader.bytes(8))
     return floatView.getFloat64(0)
@@ -217,13 +229,13 @@ function read(reader: ByteReader, depth: number): unknown {
     const digits = reader.text()
     return /^-?\d{1,1000}$/.test(digits) ? BigInt(digits) : reader.fail()
   }
-  if (tag === arrayTag) return readArray(reader, depth + 1)
+  if (tag === arrayTag) return readArray(reader, depth + 1, viewBytesMin)
   if (tag !== objectTag) throw malformed()
   const names: string[] = []
   const items: unknown[] = []
   for (let left = reader.number(); left > 0; left--) {
     names.push(reader.text())
-    items.push(read(reader, depth + 1))
+    items.push(read(reader, depth + 1, viewBytesMin))
   }
   return objectOf(names, items)
 }
@@ -231,11 +243,16 @@ function read(reader: ByteReader, depth: number): unknown {
 /** An array that grows from empty gets room for this many items, which most arrays do not need. */
 const presizedLengthMax = 16
 
-function readArray(reader: ByteReader, depth: number): unknown[] {
+function readArray(reader: ByteReader, depth: number, viewBytesMin: number): unknown[] {
   const length = reader.number()
   const items: unknown[] = length <= presizedLengthMax ? new Array(length) : []
-  for (let i = 0; i < length; i++) items[i] = read(reader, depth)
+  for (let i = 0; i < length; i++) items[i] = read(reader, depth, viewBytesMin)
   return items
+}
+
+function blobOf(bytes: Uint8Array, viewBytesMin: number): Buffer {
+  if (bytes.length < viewBytesMin) return Buffer.from(bytes)
+  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
 }
 
 /** Decodes UTF-8, with U+FFFD for invalid bytes. */

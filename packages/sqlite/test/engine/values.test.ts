@@ -46,3 +46,15 @@ test('a damaged command is a command or an error of SQL', () => {
     }
   }
 })
+
+test('a large parameter is not copied, but the argument of a procedure is', () => {
+  const blob = Buffer.alloc(5000, 7)
+  const batch = encode(['batch', ['SELECT ?', [blob], null]])
+  const call = encode(['call', 'store', null, [blob]])
+  const [, step] = decodeCommand(batch)
+  const [, , , args] = decodeCommand(call)
+  expect([step, args]).toEqual([['SELECT ?', [blob], null], [blob]])
+  batch.fill(0)
+  call.fill(0)
+  expect([step, args]).toEqual([['SELECT ?', [Buffer.alloc(5000)], null], [blob]])
+})
