@@ -11,7 +11,7 @@
  *   index; an unknown opcode; any other long statement; changes of both the schema and the rows.
  *
  * Triggers, cascades, large values and each earlier `INSERT … SELECT` of a batch multiply an
- * estimate.
+ * estimate. A long insert that repeats one row of parameters counts as a batch of short ones.
  */
 import { decodeCommand, type Step } from './commands.ts'
 import type { Connection } from './connection.ts'
@@ -55,6 +55,24 @@ export function estimateByText(statements: readonly string[]): number | null {
     long,
     (sql) => !/^\s*(insert|replace)\b/i.test(sql) || selectPattern.test(sql),
   )
+}
+
+/** Matches a row of only parameters and nulls (group 1), and at least two repetitions. */
+const repeatedRowPattern = /(\((?:[?, ]|null)+\))(?:, ?\1){2,}/i
+/** Shorter SQL is within the limit for parameters, which differs between builds of SQLite. */
+const splitSqlLengthMax = 32 * 1024
+
+/**
+ * Returns short inserts that do the work of a long one whose rows have the same text, as ORMs write
+ * it; otherwise null. Each has two rows, since an insert of one row omits the search for orphans.
+ */
+export function asShortInserts(sql: string): string[] | null {
+  if (sql.length <= analyzedSqlLengthMax || sql.length > splitSqlLengthMax) return null
+  if (estimateByText([sql]) !== uncertainMs || !beginsAsChange(sql)) return null
+  const [rows, row] = repeatedRowPattern.exec(sql) ?? []
+  if (rows === undefined || row === undefined) return null
+  const count = rows.split(row).length - 1
+  return Array(Math.ceil(count / 2)).fill(sql.replace(rows, `${row}, ${row}`))
 }
 
 function uncertainUnless(

@@ -227,3 +227,24 @@ test('an estimate follows from the size of the database, or the length of the st
     true,
   ])
 })
+
+test('a long insert of parameters is tried only if a short one can scan', async () => {
+  const copy = new SimulatedCopy()
+  await copy.write(
+    'CREATE TABLE plain (id INTEGER PRIMARY KEY AUTOINCREMENT, x UNIQUE)',
+    'CREATE TABLE counted (id, x)',
+    `CREATE TRIGGER counts AFTER INSERT ON counted BEGIN
+      UPDATE plain SET id = id WHERE x + 1 < 0; END`,
+    'CREATE TABLE parent (id INTEGER PRIMARY KEY, x REFERENCES plain (x))',
+    'CREATE TABLE child (parent REFERENCES parent)',
+  )
+  const values = Array.from({ length: 501 }, (_, i) => i)
+  const insertInto = (table: string) =>
+    copy.db.run(`INSERT INTO ${table} VALUES (null, ?)${', (null, ?)'.repeat(500)}`, values)
+  for (const [table, isTried] of Object.entries({ plain: false, counted: true, parent: true })) {
+    expect(await insertInto(table)).toMatchObject({ changes: 501, lastInsertRowid: 501 })
+    expect(wasTried(copy), table).toBe(isTried)
+  }
+  await expect(insertInto('plain')).rejects.toThrow('UNIQUE constraint failed: plain.x')
+  expect(await copy.db.get('SELECT count(*) AS n FROM plain')).toEqual({ n: 501 })
+})
