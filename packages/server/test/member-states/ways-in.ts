@@ -171,10 +171,13 @@ export const waysIn = {
     const token = await tokenOf(attempt)
     return outcomeOf(await textOf(postToGateway(attempt, 'kv/range', staleRange, token)))
   },
-  /** What `etcdctl snapshot save` calls. */
+  /**
+   * What `etcdctl snapshot save` calls. The snapshot is refused because it would lack the files,
+   * but only after the checks of the user and of the member's data.
+   */
   snapshot: async (attempt) => {
     const token = await tokenOf(attempt)
-    return findIn(postToGateway(attempt, 'maintenance/snapshot', {}, token), '"blob"')
+    return findIn(postToGateway(attempt, 'maintenance/snapshot', {}, token), 'would lack files')
   },
   /** The console's first page, with the health of all members. */
   overview: async (attempt) => {
