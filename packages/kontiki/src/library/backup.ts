@@ -4,7 +4,7 @@
  * SHA-256 of everything before. All parts but the last have a multiple of 512 bytes.
  */
 import { createHash } from 'node:crypto'
-import { pipelined } from '../base/pipelined.ts'
+import { pipelined } from '../calls/index.ts'
 import { type ClientCore, defaultClientOptions, KontikiError } from '../client/index.ts'
 import type { LogIndex, Term } from '../raft/index.ts'
 import type { ServerStatus } from '../replica/index.ts'

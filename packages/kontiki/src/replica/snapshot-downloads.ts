@@ -2,7 +2,6 @@
  * Reads snapshots for backups, part by part. The file stays open between two parts, because a newer
  * snapshot can replace it meanwhile.
  */
-import { partsInFlightMax } from '../base/pipelined.ts'
 import type { SnapshotChunk, SnapshotReader, SnapshotStore } from '../ports/index.ts'
 import type { LogIndex, Milliseconds, Snapshot } from '../raft/index.ts'
 
@@ -15,8 +14,8 @@ export type SnapshotReadCallback = (
 /** The most bytes of a snapshot in one response to a backup. */
 const downloadPartBytes = 256 * 1024
 
-/** The number of parts that are read at once. That is enough for four backups. */
-const concurrentReadsMax = 4 * partsInFlightMax
+/** The number of parts that are read at once. Four backups can each have four in flight. */
+const concurrentReadsMax = 16
 
 /** The most snapshots that stay open for backups. Each backup takes a snapshot of its own. */
 const openSnapshotsMax = 4

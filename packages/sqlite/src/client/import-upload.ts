@@ -1,9 +1,8 @@
 /** Sends a SQLite file through the log in parts, and lets it replace the database. */
 import { randomUUID } from 'node:crypto'
 import { createReadStream, statSync } from 'node:fs'
-import { pipelined } from 'kontiki/internal/base/pipelined.js'
 import { sizeText } from 'kontiki/internal/base/space.js'
-import { type Deadline, warnOnce } from 'kontiki/internal/library'
+import { type Deadline, pipelined, warnOnce } from 'kontiki/internal/library'
 import type { Command } from '../engine/commands.ts'
 import { decodeResponse, encode } from '../engine/values.ts'
 import type { Route } from './route.ts'

@@ -48,7 +48,7 @@ test('an impossible change is refused, and the next one works', async () => {
   await expect(cluster.addServer()).rejects.toMatchObject({ code: 'CLOSED' })
 })
 
-test('a partition applies to a new server, and settle completes a change that timed out', async () => {
+test('a new server obeys a partition, and settle completes a change that timed out', async () => {
   const cluster = closing(openCluster(3, { machine, timeoutMs: 3000 }))
   cluster.partition(['s1', 's2', 's3'])
   await expect(cluster.addServer()).rejects.toMatchObject({ code: 'TIMEOUT', outcome: 'unknown' })

@@ -118,7 +118,7 @@ test('the search for helpers runs no getter and no trap of the program', () => {
   const lazy = Object.defineProperty({}, 'value', { get: () => runs.push('getter') })
   const trapped = new Proxy({}, { getOwnPropertyDescriptor: () => void runs.push('trap') })
   const unused = () => [Object(lazy).value, Object(trapped).value]
-  expect([resultOf(() => unused && +now()), runs]).toEqual([5000, []])
+  expect([resultOf(() => [unused, +now()][1]), runs]).toEqual([5000, []])
 })
 
 test('a comment that mentions new Date() does not replace the class', () => {

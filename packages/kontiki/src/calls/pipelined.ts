@@ -1,7 +1,7 @@
 /** Overlaps the requests that transfer a file in parts, as far as the link is fast. */
 
 /** The most parts of one transfer that are in flight. */
-export const partsInFlightMax = 4
+const partsInFlightMax = 4
 
 /** After a part that took longer, they go one at a time. More would only wait for the link. */
 const quickPartMs = 250
