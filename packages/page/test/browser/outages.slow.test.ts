@@ -149,6 +149,20 @@ test('a lost response is an unknown outcome, and the task runs once', async () =
   expect(await store.get('theme')).toMatchObject({ value: 1, version: 1 })
 })
 
+test('a queue on a later page is cleared, with the jobs that arrive meanwhile', async () => {
+  const { store, url } = await openAlone()
+  await Promise.all(Array.from({ length: 101 }, (_, at) => store.queue(`q${100 + at}`).add(null)))
+  const page = await openPage(`${url}&view=queues`)
+  await page.click('text=Next queues')
+  await page.click('[aria-label="Clear waiting: q200"]')
+  await store.queue('q200').add(null)
+  expect(await page.textContent('dialog')).toContain('1 when this dialog opened, and later ones')
+  await page.click('dialog .main')
+  await page.waitForSelector('text=This page has no queues')
+  await page.click('text=Previous queues')
+  await page.waitForSelector('[aria-label="Clear waiting: q100"]')
+})
+
 test("a proxy's error page means that the server is unreachable", async () => {
   const { store, url } = await openAlone()
   await store.put('city', 'Oslo')

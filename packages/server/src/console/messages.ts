@@ -27,7 +27,7 @@ interface ConsoleReads {
   leases(request: { readonly skip: number }): LeasePage
   locks(request: object): LockList
   tasks(request: object): TaskList
-  queues(request: object): QueueList
+  queues(request: { readonly skip?: number }): QueueList
   jobs(request: {
     readonly queue: string
     readonly state: ShownJobState
@@ -355,7 +355,8 @@ export type ClearableState = 'waiting' | 'done' | 'failed'
 
 export interface QueueList {
   readonly rows: readonly QueueRow[]
-  readonly isComplete: boolean
+  /** The `skip` of the next page; null if this is the last one. */
+  readonly next: number | null
 }
 
 /** The list of `delayed` jobs includes the `retrying` ones, which wait for their next attempt. */

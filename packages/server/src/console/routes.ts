@@ -27,7 +27,7 @@ const reads: Calls<ReadName> = {
   leases: (session, given) => session.leases(wholeNumberField(given, 'skip')),
   locks: (session) => session.locks(),
   tasks: (session) => session.tasks(),
-  queues: (session) => session.queues(),
+  queues: (session, given) => session.queues(skipField(given)),
   jobs: (session, given) =>
     session.jobs(textField(given, 'queue'), textField(given, 'state'), skipField(given)),
   job: (session, given) => session.job(textField(given, 'queue'), textField(given, 'job')),

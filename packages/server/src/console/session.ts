@@ -103,24 +103,7 @@ export class ConsoleSession implements StoreReader {
     this.#requireAccess('user')
     const isCurrent = measured.currentAt === measured.at && member.copy === 'current'
     if (!isCurrent) await this.#authorizeHealth(measured)
-    const [locks, tasks] = isCurrent ? [this.#knownLocks.rows, (await this.tasks()).rows] : [[], []]
-    const ofLocks = summarizeFindings(
-      locks,
-      (lock) => lockFindings(lock, Date.now()),
-      lockTitle,
-      'lock',
-      'stuck',
-    )
-    const ofTasks = summarizeFindings(tasks, taskFindings, taskTitle, 'task', 'failing')
-    const queues = isCurrent ? (await this.queues()).rows : []
-    // The headline also names a pause and failed jobs, which are only notes for `kontiki explain`.
-    const ofQueues = Object.entries(queueChecks).map(([state, check]) => {
-      const findingsOf = (queue: messages.QueueRow): messages.ShownFinding[] => {
-        return check(queue).map((finding) => ({ ...finding, weight: 'fault', queue: queue.name }))
-      }
-      return summarizeFindings(queues, findingsOf, queueTitle, 'queue', state)
-    })
-    const reports = [measured, ofLocks, ofTasks, ...ofQueues]
+    const reports = [measured, ...(isCurrent ? await this.#checkData() : [])]
     const { access } = this.member.guard
     return {
       ...measured,
@@ -130,6 +113,26 @@ export class ConsoleSession implements StoreReader {
       isRoot: access.refusalOf(this.user, 'root') === null,
       whyNoData: this.#noDataError?.message ?? null,
     }
+  }
+
+  /** Checks the locks, tasks and queues that the user may read. */
+  async #checkData(): Promise<Report[]> {
+    const [locks, tasks] = [this.#knownLocks, await this.tasks()]
+    const { rows, next } = await this.queues(0)
+    const queues = { rows, isComplete: next === null }
+    // The headline also names a pause and failed jobs, which are only notes for `kontiki explain`.
+    const ofQueues = Object.entries(queueChecks).map(([state, check]) => {
+      const findingsOf = (queue: messages.QueueRow): messages.ShownFinding[] => {
+        return check(queue).map((finding) => ({ ...finding, weight: 'fault', queue: queue.name }))
+      }
+      return summarizeFindings(queues, findingsOf, queueTitle, 'queue', state)
+    })
+    return [
+      summarizeFindings(locks, (one) => lockFindings(one, Date.now()), lockTitle, 'lock', 'stuck'),
+      summarizeFindings(tasks, taskFindings, taskTitle, 'task', 'failing'),
+      ...ofQueues,
+      reportUnchecked({ locks, tasks, queues }),
+    ]
   }
 
   keys(prefix: Uint8Array, from: Uint8Array): Promise<messages.KeyPage> {
@@ -170,13 +173,13 @@ export class ConsoleSession implements StoreReader {
     return { rows: rows.filter(mayRead), isComplete }
   }
 
-  /** Returns the queues whose keys the user may read. */
-  async queues(): Promise<messages.QueueList> {
-    const { rows, isComplete } = await surveyQueues(localStoreReader(this.member))
+  /** Returns a page of the queues, without those whose keys the user may not read. */
+  async queues(skip: number): Promise<messages.QueueList> {
+    const { rows, isComplete } = await surveyQueues(localStoreReader(this.member), undefined, skip)
     const mayRead = ({ name }: messages.QueueRow): boolean => {
       return this.#mayRead(keysWithPrefix(bytesOf(new QueueKeys(name).root)))
     }
-    return { rows: rows.filter(mayRead), isComplete }
+    return { rows: rows.filter(mayRead), next: isComplete ? null : skip + rows.length }
   }
 
   jobs(queue: string, state: string, skip: number): Promise<messages.JobPage> {
@@ -392,26 +395,44 @@ export class ConsoleSession implements StoreReader {
   }
 }
 
+type Report = Pick<messages.Health, 'problems' | 'findings'>
+
+interface List<Item> {
+  readonly rows: readonly Item[]
+  readonly isComplete: boolean
+}
+
+/** Returns a note for each incomplete list, so that its unchecked rest does not look healthy. */
+function reportUnchecked(lists: Readonly<Record<string, List<unknown>>>): Report {
+  const findings = Object.entries(lists).flatMap(([nouns, { isComplete }]) => {
+    const text = `there are too many ${nouns} to check all of them here; only the first are checked`
+    return isComplete ? [] : ({ server: null, weight: 'note', text } as const)
+  })
+  return { problems: [], findings }
+}
+
 /** Returns the findings about some locks, tasks or queues, and a few words for the health line. */
 function summarizeFindings<Item>(
-  items: readonly Item[],
+  { rows, isComplete }: List<Item>,
   findingsOf: (item: Item) => messages.ShownFinding[],
   titleOf: (item: Item) => string,
   noun: string,
   state: string,
-): Pick<messages.Health, 'problems' | 'findings'> {
-  const found = items.flatMap((item) => findingsOf(item).map((finding) => ({ item, finding })))
+): Report {
+  const found = rows.flatMap((item) => findingsOf(item).map((finding) => ({ item, finding })))
   const faults = found.filter(({ finding }) => finding.weight === 'fault')
   const findings = [...new Set([...faults, ...found])]
     .slice(0, findingsPerKindMax)
     .map((one) => one.finding)
   if (found.length > findings.length) {
     const more = counted(found.length - findings.length, `more ${noun} is`, `more ${noun}s are`)
-    findings.push({ server: null, weight: 'note', text: `${more} not named here` })
+    const text = `${isComplete ? '' : 'at least '}${more} not named here`
+    findings.push({ server: null, weight: 'note', text })
   }
   if (faults[0] === undefined) return { problems: [], findings }
   const title = titleOf(faults[0].item).replace(/^t/, 'T')
-  const subject = faults.length > 1 ? `${faults.length} ${noun}s are` : `${title} is`
+  const total = isComplete ? faults.length : `At least ${faults.length}`
+  const subject = faults.length > 1 ? `${total} ${noun}s are` : `${title} is`
   return { problems: [{ text: `${subject} ${state}`, isOutage: false }], findings }
 }
 

@@ -110,6 +110,23 @@ test('the health says how many queues it does not name', async () => {
   expect(texts).toContain('2 more queues are not named here')
 })
 
+test('queues have pages, and the health says when it has not checked all of them', async () => {
+  const { store, call, health } = await open()
+  const names = Array.from({ length: 101 }, (_, at) => `q${100 + at}`)
+  const pause = (name: string) => store.queue(name).pause()
+  await Promise.all(names.slice(0, 100).map(pause))
+  const complete = await health()
+  expect(complete.problems).toMatchObject([{ text: '100 queues are paused' }])
+  expect(JSON.stringify(complete.findings)).not.toMatch(/too many|at least \d+ more/)
+  await pause('q200')
+  const { problems, findings } = await health()
+  expect(problems).toMatchObject([{ text: 'At least 100 queues are paused' }])
+  expect(findings.filter(({ text }) => text.includes('too many queues'))).toHaveLength(1)
+  const [first, second] = [await call('queues', {}), await call('queues', { skip: 100 })]
+  expect([first.next, second.next]).toEqual([100, null])
+  expect([...first.rows, ...second.rows].map(({ name }) => name)).toEqual(names)
+})
+
 test('the console and explain report due jobs without a worker', async () => {
   const { member, store, health, addOld, explain } = await open()
   await addOld(hostile)

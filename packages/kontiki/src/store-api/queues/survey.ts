@@ -31,10 +31,19 @@ export interface QueueSurvey {
   readonly isComplete: boolean
 }
 
-/** Reads the figures of all queues or of `only` one, with at most nine queries for each. */
-export async function surveyQueues(connection: StoreReader, only?: string): Promise<QueueSurvey> {
+/**
+ * Reads the figures of all queues or of `only` one, with at most nine queries for each. The first
+ * `skip` queues are omitted.
+ */
+export async function surveyQueues(
+  connection: StoreReader,
+  only?: string,
+  skip = 0,
+): Promise<QueueSurvey> {
   const names: string[] = []
+  let passed = 0
   for await (const name of only === undefined ? listQueues(connection) : [only]) {
+    if (passed++ < skip) continue
     if (names.push(name) > surveyedQueuesMax) break
   }
   const rows: QueueFigures[] = []

@@ -157,13 +157,17 @@ export function pauseAction({ name: queue, isPaused }: QueueRow): Action {
   }
 }
 
+function earlierCount(jobs: number): string {
+  return `Their number was ${count(jobs)} when this dialog opened, and later ones are included.`
+}
+
 export function retryAllAction({ name: queue, failed }: QueueRow): Action {
   return {
     title: 'Retry all failed jobs',
     effect: (
       <>
-        All failed jobs of <Text of={queue} /> ({count(failed)} at the moment) wait again, with all
-        their attempts.
+        All failed jobs of <Text of={queue} /> wait again, with all their attempts.{' '}
+        {earlierCount(failed)}
       </>
     ),
     run: () => act('retryAll', { queue }).then(() => 'The jobs wait again.'),
@@ -176,8 +180,8 @@ export function clearAction(queue: QueueRow, state: ClearableState): Action {
     warning: state === 'done' && 'Their ids become free, so a repeated add runs its job again.',
     effect: (
       <>
-        All {state} jobs of <Text of={queue.name} /> ({count(queue[state])} at the moment) are
-        deleted. The console cannot undo this.
+        All {state} jobs of <Text of={queue.name} /> are deleted. {earlierCount(queue[state])} The
+        console cannot undo this.
       </>
     ),
     isDestructive: true,

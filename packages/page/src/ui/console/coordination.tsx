@@ -47,7 +47,10 @@ export function Locks(): JSX.Element {
       {rows.length > 0 && <Table name="Locks and elections" rows={rows} />}
       {rows.length === 0 && <p class="box empty">No lock is held, and no election has a leader.</p>}
       {!live.answer.isComplete && (
-        <p class="soft">This list is incomplete: it has up to 100 locks, of 100,000 leases.</p>
+        <p class="soft">
+          There may be more locks: the console lists at most 100, and searches at most 100,000
+          leases. To release another lock, delete its holder's key under Keys.
+        </p>
       )}
       <RolesNote of="locks and elections" />
     </>

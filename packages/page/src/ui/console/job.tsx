@@ -13,6 +13,8 @@ import { LongText, Placeholder, Text } from './parts.tsx'
 /** A queue stores at most this many characters of an error, and of its stack trace. */
 const storedLengthMax = 2000
 
+const noInputNote = 'The queue deletes the input when a job is done.'
+
 interface JobProps {
   readonly queue: string
   readonly id: string
@@ -43,7 +45,7 @@ export function JobDialog(props: JobProps & { readonly onClose: () => void }): J
 }
 
 function Details({ of: job }: { readonly of: JobDetails }): JSX.Element {
-  const { name, progress, error, stack, input, result, resultError } = job
+  const { name, state, progress, error, stack, input, result, resultError } = job
   const block = (text: string | null, note?: string | false) => {
     if (text === null) return null
     return (
@@ -67,7 +69,7 @@ function Details({ of: job }: { readonly of: JobDetails }): JSX.Element {
     ...Object.fromEntries(timesOf(job).map(([event, at]) => [event, time(at)])),
     Error: block(error, isCut && `The queue stores only the first ${limit} of an error.`),
     'Stack trace': block(stack, `The queue stores the innermost calls, in up to ${limit}.`),
-    Input: block(input && indentedJson(input)),
+    Input: state === 'done' ? <small>{noInputNote}</small> : block(input && indentedJson(input)),
     Result: block(result && indentedJson(result)),
     'No result': resultError && <Text of={sentence(resultError)} />,
   }

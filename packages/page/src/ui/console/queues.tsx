@@ -7,7 +7,7 @@ import { ActionButton } from './confirmation.tsx'
 import { useLive } from './connection.ts'
 import { count, duration } from './format.ts'
 import { countOf, Jobs } from './jobs.tsx'
-import { Placeholder, RolesNote, Table, Text } from './parts.tsx'
+import { Pages, Placeholder, RolesNote, Table, Text } from './parts.tsx'
 
 /** The listed jobs. */
 interface Selection {
@@ -16,7 +16,8 @@ interface Selection {
 }
 
 export function Queues(): JSX.Element {
-  const live = useLive('queues', {})
+  const [skips, setSkips] = useState<readonly number[]>([])
+  const live = useLive('queues', { skip: skips.at(-1) ?? 0 })
   const queues = live.answer?.rows ?? []
   const [selection, select] = useState<Selection | null>(null)
   const shown = queues.find(({ name }) => name === selection?.name)
@@ -29,16 +30,18 @@ export function Queues(): JSX.Element {
     select(chosen)
     document.getElementById('jobs')?.scrollIntoView()
   }
+  const hasPages = skips.length > 0 || live.answer.next !== null
   const rows = queues.map((queue) => ({ id: queue.name, cells: cellsOf(queue, show) }))
   return (
     <>
       {rows.length > 0 && <Table name="Queues" rows={rows} />}
-      {rows.length === 0 && (
+      {rows.length === 0 && hasPages && <p class="box empty">This page has no queues.</p>}
+      {rows.length === 0 && !hasPages && (
         <p class="box empty">
           There are no queues. A queue appears here when a program uses <code>store.queue</code>.
         </p>
       )}
-      {!live.answer.isComplete && <p class="soft">Only the first 100 queues are read.</p>}
+      <Pages of="queues" skips={skips} next={live.answer.next} onTurn={setSkips} />
       <RolesNote of="queues" />
       {shown !== undefined && selection !== null && (
         <Jobs
