@@ -360,6 +360,16 @@ test('the run with the right rule has headings of its own', async () => {
   await page.close()
 })
 
+test('the story merges equal sentences, but not across their consequence', async () => {
+  const story = async (place: string): Promise<string> => {
+    const page = await open(place)
+    await page.waitForSelector('.story >> text=becomes leader')
+    return (await texts(page, '.story li').finally(() => page.close())).join('\n')
+  }
+  expect(await story('#no-truncation&at=3000')).toMatch(/s3 votes for s1.*becomes leader/s)
+  expect(await story('#first-election&at=81.841')).toMatch(/s2 and s3 vote for s1.*becomes leader/s)
+})
+
 test('a changed run of a broken rule is not explained by the events of the script', async () => {
   const page = await open('#vote-not-saved&at=0')
   await press(page, 1, 'Stop')
@@ -438,6 +448,23 @@ test('a command goes to the selected one of two leaders, and stays as it was typ
   await page.click('.send button')
   await page.click('[aria-label="Play"]')
   await page.waitForSelector('.panel >> text=x="1"; y=2')
+  // This character would reverse the rest of the sentence.
+  await page.fill('.send input', 'a\u202eb')
+  await page.click('.send button')
+  await page.waitForSelector('.story >> text=A client sends "a\\u202eb"')
+  await page.close()
+})
+
+test('a step of the lesson returns to the actions that a restored history replaced', async () => {
+  const page = await open('#lesson-6')
+  await reach(page, 6, 'before')
+  await page.click('.send button')
+  await page.waitForSelector('.story >> text=A client sends "x=5"')
+  const actions = actionsOf(page)
+  await page.click('.branch')
+  expect(actionsOf(page)).toEqual([])
+  await page.click('.later')
+  expect(actionsOf(page)).toEqual(actions)
   await page.close()
 })
 

@@ -55,7 +55,7 @@ const claims: readonly (readonly [RegExp, (facts: Facts) => boolean])[] = [
   ],
   [/has no entry/, ({ after, numbers: [index, term] }) => termAt(after, index) !== term],
   [
-    /the leader has others there/,
+    /the leader's log differs there/,
     ({ before, after, cluster, numbers: [index] }) =>
       !cluster.some(
         (one) => isLeaderOf(after, one) && termAt(one, index) === termAt(before, index),

@@ -6,6 +6,7 @@
 import type { ActionCommand } from '@kontiki/testing/internal/sim/portable'
 
 import { counted } from 'kontiki/internal/base/counted.js'
+import { printable } from 'kontiki/internal/base/printable.js'
 import type { Message } from 'kontiki/internal/raft'
 import { isLeading, isMajority, type News, nameOf, namesOf, type ServerView } from './recording.ts'
 
@@ -271,7 +272,9 @@ function describeLogChange(
     const what = removed === 1 ? `entry ${kept + 1}` : all
     const sender = after.find(({ id }) => cause.kind === 'message' && id === cause.message.from)
     const isNeedless = sender !== undefined && termAt(sender, kept + 1) === termAt(old, kept + 1)
-    const reason = isNeedless ? ', although there is no conflict' : ': the leader has others there'
+    const reason = isNeedless
+      ? ', although there is no conflict'
+      : ": the leader's log differs there"
     const text = `${name} deletes ${what}${reason}.`
     sentences.push(
       news(text, { ...details, rule: 'conflict', index: kept + 1, weight: 'headline' }),
@@ -282,8 +285,9 @@ function describeLogChange(
   // A leader's new entries are already described by the sentence about its election or command.
   if (server.role === 'leader') return sentences
   const what = added.length === 1 ? `entry ${first.index}` : `${added.length} entries`
-  const stored = { ...details, rule: 'store', index: first.index, weight: 'minor' } as const
-  sentences.push(news(`${name} stores ${what}.`, { ...stored, pluralText: `store ${what}.` }))
+  // The entries are only in memory so far, and may never reach the disk.
+  const about = { ...details, rule: 'store', index: first.index, weight: 'minor' } as const
+  sentences.push(news(`${name} appends ${what}.`, { ...about, pluralText: `append ${what}.` }))
   return sentences
 }
 
@@ -371,7 +375,7 @@ function describeProposal({ id, commands }: Proposal, { before, after }: StoryEv
     return server === undefined ? 0 : server.baseIndex + server.log.length
   }
   const [from, to] = [lengthIn(before) + 1, lengthIn(after)]
-  const what = commands.map((text) => `"${text}"`).join(', ')
+  const what = commands.map((text) => `"${printable(text)}"`).join(', ')
   const places = from === to ? `entry ${to}` : `entries ${from} to ${to}`
   const isLeader = after.some((one) => one.id === id && isLeading(one))
   const refusal = isLeader ? 'which refuses it' : 'which refuses: it does not lead'

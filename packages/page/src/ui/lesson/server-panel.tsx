@@ -1,4 +1,5 @@
 /** Shows the selected server's state, named as in Figure 3.1, and buttons that act on it. */
+import { printable } from 'kontiki/internal/base/printable.js'
 import type { ComponentChildren, JSX } from 'preact'
 import { bareId, isLeading, nameOf, protocolOf, type ServerView } from '../../engine/recording.ts'
 import { supportsCommand } from './cluster.ts'
@@ -86,7 +87,7 @@ function stateOf({ log, lastApplied, baseIndex }: ServerView): string {
     const [name = ''] = text.split('=', 1)
     values.set(name, text)
   }
-  const shown = [...values.values()].join(' · ')
+  const shown = printable([...values.values()].join(' · '))
   // The page has only the last entries of a long log, and none of a snapshot.
   if (baseIndex > 0) return `${shown} (without entries 1 to ${baseIndex})`.trim()
   return shown || 'empty'

@@ -26,16 +26,27 @@ function storyUpTo(last: number): Item[] {
   for (let at = last; at >= 0 && items.length < itemsMax; at--) {
     const { news } = moments.value[at] ?? moment.value
     for (const one of [...news].reverse()) {
-      const same = items.slice(-mergeWindow).findIndex(({ news: { pluralText, protocol } }) => {
-        return pluralText !== null && pluralText === one.pluralText && protocol === one.protocol
-      })
-      const place = Math.max(0, items.length - mergeWindow) + same
-      const known = items[place]
-      if (same < 0 || known === undefined) items.push({ news: one, at, servers: one.servers })
-      else items[place] = { ...known, servers: [...one.servers, ...known.servers] }
+      const known = laterEqual(one, items)
+      if (known === undefined) items.push({ news: one, at, servers: one.servers })
+      else items[items.indexOf(known)] = { ...known, servers: [...one.servers, ...known.servers] }
     }
   }
   return mergeProtocols(items.reverse())
+}
+
+/**
+ * Finds the item that a sentence can join, among later ones that are sorted newest first. Joining
+ * postpones the sentence, so it must not pass one that may be its consequence.
+ */
+function laterEqual(one: News, later: readonly Item[]): Item | undefined {
+  if (one.pluralText === null) return undefined
+  for (const item of later.slice(-mergeWindow).reverse()) {
+    const { pluralText, protocol } = item.news
+    if (protocol !== null && protocol !== one.protocol) continue
+    if (pluralText === one.pluralText) return item
+    if (pluralText === null || item.servers.some((id) => one.servers.includes(id))) break
+  }
+  return undefined
 }
 
 /** The largest distance, in sentences, at which equal sentences of ALPO and Raft are merged. */
