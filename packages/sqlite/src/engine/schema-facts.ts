@@ -69,6 +69,7 @@ export class SchemaFacts {
   readonly #searches = new Map<string, SearchQueries>()
   #foreignKeys: ForeignKey[] | undefined
   #tablesWithTriggers: Set<string> | undefined
+  #hasNumberInIndex: boolean | undefined
   #views: string[] | undefined
   #virtualTables: VirtualTable[] | undefined
 
@@ -103,6 +104,14 @@ export class SchemaFacts {
         .all(table)
         .flatMap(([sql]) => conditionOf(String(sql)) ?? []),
     )
+  }
+
+  /** Whether the definition of any index has a number, in a condition or in an expression. */
+  hasNumberInIndex(): boolean {
+    this.#hasNumberInIndex ??= this.prepare("SELECT sql FROM sqlite_schema WHERE type = 'index'")
+      .all()
+      .some(([sql]) => /\b\d/.test(String(sql)))
+    return this.#hasNumberInIndex
   }
 
   /** Returns the foreign keys that refer to a table. */

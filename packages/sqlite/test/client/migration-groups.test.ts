@@ -125,7 +125,7 @@ test('each script of a group gets its own random values', async () => {
   expect(await db.get('SELECT count(*) AS n FROM t')).toEqual({ n: 10 })
 })
 
-test('a group whose first script has run ends before the scripts that its trial lacked', async () => {
+test('a group whose first script has run ends before the scripts without a trial', async () => {
   const copy = new SimulatedCopy()
   const [first = '', ...further] = tables('t', 3)
   expect(await copy.propose(['migrate', 1, first])).toBe(null)
