@@ -168,7 +168,8 @@ export abstract class Statements {
     given: OperationSettings = {},
   ): Promise<PackedTable[]> {
     if (!Array.isArray(statements)) throw badBatchError()
-    const steps = statements.map((statement): Step => {
+    // Unlike `map`, this visits the holes of a sparse array.
+    const steps = Array.from(statements, (statement): Step => {
       const { sql, params = noParams, expectRows = null, ...others } = statement ?? {}
       const isCount = expectRows === null || (Number.isSafeInteger(expectRows) && expectRows >= 0)
       // Reject misspelt `params` and `expectRows`. Allow other fields, which query builders add.

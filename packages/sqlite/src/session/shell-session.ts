@@ -4,7 +4,7 @@ import type { Database } from '../client/database.ts'
 import { literalBinder, withLiteralsBound } from '../client/literal-inserts.ts'
 import { isTooLargeToSend } from '../client/route.ts'
 import { type OpenTransaction, runScript } from '../client/transaction.ts'
-import { needsEarlierInsert } from '../engine/counters.ts'
+import { callsChanges, needsEarlierInsert } from '../engine/counters.ts'
 import { refusal, SqlError } from '../engine/errors.ts'
 import { parseForeignKeys } from '../engine/pragma.ts'
 import type { Params, Table } from '../engine/values.ts'
@@ -51,6 +51,10 @@ export class ShellSession {
     if (transaction === null && needsEarlierInsert(sql)) {
       const advice = 'put BEGIN before the insert, and COMMIT after this statement'
       throw refusal('last_insert_rowid() outside of a transaction', `it would be 0; ${advice}`)
+    }
+    if (transaction === null && callsChanges(sql)) {
+      const advice = 'put BEGIN before the earlier write, and COMMIT after this statement'
+      throw refusal('changes() outside of a transaction', `it would be 0; ${advice}`)
     }
     if (parseForeignKeys(sql) === 'on') this.#session.foreignKeys.set('on')
     if (control === null) return (transaction ?? this.#session).table(sql, params, settings)

@@ -210,3 +210,23 @@ test('a look at the promise of an awaited statement does not count for a later o
   })
   expect(await db.get('SELECT count(*) AS n FROM t')).toEqual({ n: 2 })
 })
+
+test('a batch with a hole is refused before its first statement', async () => {
+  const { db } = await open()
+  const statements = inserts(3)
+  Reflect.deleteProperty(statements, 1)
+  await db.transaction(async (tx) => {
+    await expect(tx.batch(statements)).rejects.toMatchObject({ code: 'BAD_INPUT' })
+  })
+  expect(await db.all('SELECT id FROM t')).toEqual([])
+})
+
+test('the shell refuses changes() only outside of a transaction', async () => {
+  const { db } = await open(['CREATE TABLE changes (n)'])
+  const shell = new ShellSession(db)
+  const script = ['INSERT INTO changes (n) VALUES (7)', 'INSERT INTO changes VALUES (changes())']
+  await shell.execute(script[0] as string)
+  await expect(shell.execute(script[1] as string)).rejects.toThrow('put BEGIN before')
+  for (const sql of ['BEGIN', ...script, 'COMMIT']) await shell.execute(sql)
+  expect(await db.all('SELECT n FROM changes')).toEqual([{ n: 7 }, { n: 7 }, { n: 1 }])
+})
