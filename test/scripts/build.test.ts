@@ -30,7 +30,9 @@ test('kontiki-etcd loads no file for the modules that only export from others', 
   const programs = join(import.meta.dirname, '../../bin/dist')
   const files = importsOf('flags.js', programs).filter((one) => one.startsWith(programs))
   expect(files.length).toBeGreaterThan(1)
-  expect(files.length).toBeLessThan(33)
+  const hasCode = (file: string) => /^(?!import |export \{|$)/m.test(readFileSync(file, 'utf8'))
+  // One such file remains, whose only effect is the order of the library's bundles.
+  expect(files.filter((file) => !hasCode(file)).length).toBeLessThanOrEqual(1)
 })
 
 test('the core loads nothing of Node, and no other package', () => {

@@ -56,7 +56,8 @@ export const limits: Readonly<Record<string, Readonly<Record<string, string>>>> 
     stackLength: 'of a failed job | {} characters',
   },
   'kontiki/src/store-api/queues/settings.ts': {
-    nameBytesMax: 'the id of a job | 1 to {} bytes',
+    nameBytesMax: 'the name of a job | 1 to {} bytes',
+    progressBytesMax: "a job's progress | {} of JSON",
     valueBytesMax: 'an input; a result | {} of JSON',
     changesMax: "a job's `changes` | {} puts",
     daysMax: 'and other times | {} days',

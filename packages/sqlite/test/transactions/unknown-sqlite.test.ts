@@ -1,6 +1,6 @@
 /** A version of SQLite that the analysis does not understand costs speed, and never safety. */
 import { beforeEach, expect, onTestFinished, test, vi } from 'vitest'
-import { Engine } from '../../src/engine/engine.ts'
+import { Engine, internalTablesSql } from '../../src/engine/engine.ts'
 import { realEngineRuntime } from '../../src/engine/engine-runtime.ts'
 import { estimate } from '../../src/engine/needs-trial.ts'
 import { renameOpcodes } from './doctored.ts'
@@ -16,7 +16,7 @@ function open() {
   const warn = vi.fn()
   const engine = new Engine(':memory:', { role: 'server', runtime: realEngineRuntime, warn })
   onTestFinished(() => engine.connection.close())
-  engine.connection.driver.exec(schema)
+  engine.connection.driver.exec(`${internalTablesSql}; ${schema}`)
   return {
     warn,
     isOnEventLoop: (sql: string) => engine.read(sql, [], false, 1000) !== null,
