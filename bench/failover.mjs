@@ -72,7 +72,7 @@ async function measure(cluster, signal, count) {
 }
 
 async function startStore() {
-  const group = await Group.start('failover/member.mjs', {})
+  const group = await Group.start('dist/failover-member.js', {})
   const servers = Object.fromEntries(group.ports.map((port, at) => [`s${at}`, `127.0.0.1:${port}`]))
   const store = connectStore({ servers, timeoutMs: 30_000 })
   return {

@@ -1,8 +1,8 @@
 /** A member of the store whose leader the benchmark `failover` ends. */
-import { openStore } from 'kontiki'
+import { type MemberStore, openStore } from 'kontiki'
 import { answerParent, fromParent } from '../load/group.mjs'
 
-let store
+let store: MemberStore | undefined
 
 answerParent({
   async start() {
