@@ -3,7 +3,7 @@
  * the signal until a new write is answered. All three servers have their default settings.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { waitFor } from '@kontiki/testing/internal/process'
+import { waitFor } from '@kontiki/testing/internal/process/index.js'
 import { connectStore } from 'kontiki'
 import { EtcdServers, kontikiOn } from './dist/etcd-servers.js'
 import { Group } from './load/group.mjs'

@@ -7,7 +7,7 @@ import {
   encodeStoreRequest,
   keysWithPrefix,
   StoreMachine,
-} from 'kontiki/internal/store'
+} from 'kontiki/internal/store/machine/index.js'
 
 const keyCount = Number(process.env.KONTIKI_BENCH_KEYS ?? 1_000_000)
 

@@ -1,8 +1,8 @@
 // Data that no Kontiki client or server sends to the TCP port: random bytes, and mutated valid
 // frames. The same seed gives the same frames.
 import { Random } from 'kontiki/internal/base/random.js'
-import * as wire from 'kontiki/internal/wire'
-import { encodeHello } from '../packages/kontiki/dist/transport/handshake.js'
+import * as wire from 'kontiki/internal/consensus/wire/index.js'
+import { encodeHello } from '../packages/kontiki/dist/cluster/transport/handshake.js'
 import { hello, withLength } from './fuzz/decoders.mjs'
 import { clientRequest, mutated, noise, peerMessage } from './fuzz/inputs.mjs'
 

@@ -1,6 +1,6 @@
 /** A lock between the processes of one checkout. The process that creates its folder holds it. */
 import { mkdirSync, rmSync, statSync, utimesSync } from 'node:fs'
-import { waitFor } from '@kontiki/testing/internal/process'
+import { waitFor } from '@kontiki/testing/internal/process/index.js'
 
 /** Enough for another process to compile SQLite's driver. */
 const waitMsMax = 15 * 60_000

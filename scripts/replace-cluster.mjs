@@ -8,7 +8,7 @@
 //   node scripts/replace-cluster.mjs --json   prints one JSON object
 import { setTimeout as sleep } from 'node:timers/promises'
 import { kontikiPath } from '@kontiki/server/internal/cli/errors.js'
-import { Program, StoreProcesses } from '@kontiki/testing/internal/process'
+import { Program, StoreProcesses } from '@kontiki/testing/internal/process/index.js'
 import { connectStore } from 'kontiki'
 import { helpIfAsked } from './help.mjs'
 

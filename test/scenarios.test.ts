@@ -4,8 +4,8 @@
  */
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { addAlpo } from '@kontiki/course/internal/alpo-sim'
-import { parseScenario, runScenario } from '@kontiki/testing/internal/sim'
+import { addAlpo } from '@kontiki/course/internal/alpo-sim/index.js'
+import { parseScenario, runScenario } from '@kontiki/testing/internal/sim/index.js'
 import { describe, expect, test } from 'vitest'
 
 addAlpo()

@@ -11,7 +11,7 @@ import {
   decodeEnvelope,
   encodeClientMessage,
   encodeCommand,
-} from 'kontiki/internal/wire'
+} from 'kontiki/internal/consensus/wire/index.js'
 import { answerParent } from '../load/group.mjs'
 import { closedLoop } from '../load/loops.mjs'
 import { countLines } from './cluster.mjs'

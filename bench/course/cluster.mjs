@@ -5,7 +5,7 @@
  */
 import { readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { Program, waitFor } from '@kontiki/testing/internal/process'
+import { Program, waitFor } from '@kontiki/testing/internal/process/index.js'
 import {
   courseCommand,
   fieldsOf,

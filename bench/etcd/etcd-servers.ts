@@ -2,7 +2,7 @@
 import { readdirSync, readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { freePorts, Program } from '@kontiki/testing/internal/process'
+import { freePorts, Program } from '@kontiki/testing/internal/process/index.js'
 import { type Delayed, makeDirectory } from '../load/group.mjs'
 import { MissingPeer } from '../peers/line-process.mjs'
 

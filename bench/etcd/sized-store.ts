@@ -3,7 +3,7 @@ import { randomFillSync } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { type ClientHttp2Session, connect } from 'node:http2'
 import { setTimeout as delay } from 'node:timers/promises'
-import { freePorts, Program } from '@kontiki/testing/internal/process'
+import { freePorts, Program } from '@kontiki/testing/internal/process/index.js'
 import { MissingPeer } from '../peers/line-process.mjs'
 import { packages } from './etcd-servers.ts'
 

@@ -1,5 +1,5 @@
 /** The types of group.mjs. */
-import type { Program } from '@kontiki/testing/internal/process'
+import type { Program } from '@kontiki/testing/internal/process/index.js'
 
 /** Resolves with the ports at which another host reaches these ports. */
 export type Delayed = (ports: readonly number[]) => Promise<readonly number[]>

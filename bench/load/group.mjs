@@ -6,7 +6,7 @@
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
-import { freePorts, Program, waitFor } from '@kontiki/testing/internal/process'
+import { freePorts, Program, waitFor } from '@kontiki/testing/internal/process/index.js'
 
 /** Creates a directory for the data of one benchmark, on the disk under test. */
 export function makeDirectory(name) {

@@ -1,6 +1,6 @@
 /** Benchmark of hashicorp/raft with raft-boltdb, with the same work as `propose`. */
 import { rmSync } from 'node:fs'
-import { freePorts, waitFor } from '@kontiki/testing/internal/process'
+import { freePorts, waitFor } from '@kontiki/testing/internal/process/index.js'
 import { makeDirectory } from '../load/group.mjs'
 import { summaryOf } from '../load/histogram.mjs'
 import { buildDriver, LineProcess } from './line-process.mjs'

@@ -1,5 +1,5 @@
 /** The types of line-process.mjs. */
-import { Program } from '@kontiki/testing/internal/process'
+import { Program } from '@kontiki/testing/internal/process/index.js'
 
 export class MissingPeer extends Error {}
 

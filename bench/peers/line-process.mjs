@@ -4,7 +4,7 @@ import { existsSync, mkdirSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { Program } from '@kontiki/testing/internal/process'
+import { Program } from '@kontiki/testing/internal/process/index.js'
 
 /** The folder in which Debian's packages install the Go sources. */
 const sources = process.env.GOPATH ?? '/usr/share/gocode'

@@ -1,7 +1,7 @@
 /** The benchmark `broadcast`: Socket.IO with Kontiki's adapter, and with the one for Redis. */
 import { EventEmitter, once } from 'node:events'
 import { setTimeout as delay } from 'node:timers/promises'
-import { waitFor } from '@kontiki/testing/internal/process'
+import { waitFor } from '@kontiki/testing/internal/process/index.js'
 import { io as connect, type Socket } from 'socket.io-client'
 import type { Row, Settings } from '../load/benchmark.js'
 import { Group } from '../load/group.mjs'

@@ -1,7 +1,7 @@
 /** One of three programs that add and run jobs: with `openStore`, or with BullMQ. */
 import { setTimeout as delay } from 'node:timers/promises'
 import { type MemberStore, openStore } from 'kontiki'
-import { decodeStoreResult, encodeStoreRequest } from 'kontiki/internal/store'
+import { decodeStoreResult, encodeStoreRequest } from 'kontiki/internal/store/machine/index.js'
 import { answerParent, fromParent } from '../load/group.mjs'
 import { closedLoop } from '../load/loops.mjs'
 import { loadBullMq } from './bullmq.ts'

@@ -2,7 +2,7 @@
 import { spawnSync } from 'node:child_process'
 import { mkdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { freePorts, Program, waitFor } from '@kontiki/testing/internal/process'
+import { freePorts, Program, waitFor } from '@kontiki/testing/internal/process/index.js'
 import { Redis } from 'ioredis'
 import { type Delayed, makeDirectory } from '../load/group.mjs'
 import { MissingPeer } from '../peers/line-process.mjs'

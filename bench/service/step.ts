@@ -1,5 +1,5 @@
 /** One step of the service: offers a rate for a time, and judges the result. */
-import { waitFor } from '@kontiki/testing/internal/process'
+import { waitFor } from '@kontiki/testing/internal/process/index.js'
 import type { Group } from '../load/group.mjs'
 import { closedLoop } from '../load/loops.mjs'
 import { figure } from '../load/table.mjs'

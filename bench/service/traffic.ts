@@ -1,6 +1,6 @@
 /** The users and the load balancer of the service: sends requests to the instances. */
 import { setTimeout as delay } from 'node:timers/promises'
-import { waitFor } from '@kontiki/testing/internal/process'
+import { waitFor } from '@kontiki/testing/internal/process/index.js'
 import type { Group } from '../load/group.mjs'
 import { type Request, randomRequest } from './requests.ts'
 

@@ -1,6 +1,6 @@
 /** Three programs in Go that embed dqlite, all of them voters. ../peers/dqlite has their source. */
 import { rmSync } from 'node:fs'
-import { freePorts } from '@kontiki/testing/internal/process'
+import { freePorts } from '@kontiki/testing/internal/process/index.js'
 import { makeDirectory } from '../load/group.mjs'
 import { buildDriver, LineProcess } from '../peers/line-process.mjs'
 import { accountsSchema, itemsSchema } from './sql-loads.ts'

@@ -1,5 +1,5 @@
 /** Benchmark of `openDatabase` beside dqlite, which also embeds a replicated SQLite. */
-import { waitFor } from '@kontiki/testing/internal/process'
+import { waitFor } from '@kontiki/testing/internal/process/index.js'
 import type { Row, Settings } from '../load/benchmark.js'
 import { Group } from '../load/group.mjs'
 import type { Measured } from '../load/loops.mjs'

@@ -2,7 +2,7 @@
 import { once } from 'node:events'
 import { request as httpRequest } from 'node:http'
 import { type ClientHttp2Session, type ClientHttp2Stream, connect } from 'node:http2'
-import { encode, type Given, type MessageName } from '@kontiki/server/internal/etcd'
+import { encode, type Given, type MessageName } from '@kontiki/server/internal/etcd/index.js'
 
 /** As large as the windows of etcd's Go client can become. */
 const windowBytes = 16 * 1024 * 1024

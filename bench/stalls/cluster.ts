@@ -1,6 +1,6 @@
 /** Three servers with some content, and the measurement of one request to them. */
 import { setTimeout as delay } from 'node:timers/promises'
-import { waitFor } from '@kontiki/testing/internal/process'
+import { waitFor } from '@kontiki/testing/internal/process/index.js'
 import { openAdmin } from 'kontiki'
 import { Group } from '../load/group.mjs'
 import { CountingClient } from './client.ts'

@@ -1,5 +1,5 @@
 /** The kinds of requests that `stalls` measures. */
-import type { Given } from '@kontiki/server/internal/etcd'
+import type { Given } from '@kontiki/server/internal/etcd/index.js'
 import type { Admin } from 'kontiki'
 import type { CountingClient } from './client.ts'
 import type { Content, ServerState } from './server.ts'

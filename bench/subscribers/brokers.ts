@@ -1,5 +1,5 @@
 /** The two systems that carry the messages, each with its servers and its client processes. */
-import { waitFor } from '@kontiki/testing/internal/process'
+import { waitFor } from '@kontiki/testing/internal/process/index.js'
 import { connectStore, openAdmin, type Store } from 'kontiki'
 import { Group } from '../load/group.mjs'
 import type { Note } from './deliveries.ts'

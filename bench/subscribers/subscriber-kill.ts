@@ -1,6 +1,6 @@
 /** Kills the member that serves the subscribers, under load, beside a lock and a queue. */
 import { setTimeout as delay } from 'node:timers/promises'
-import { waitFor } from '@kontiki/testing/internal/process'
+import { waitFor } from '@kontiki/testing/internal/process/index.js'
 import { Histogram } from '../load/histogram.mjs'
 import { type KontikiBroker, sum } from './brokers.ts'
 import { type ProbeResult, type ProbeResults, startProbes } from './probes.ts'

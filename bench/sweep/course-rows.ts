@@ -1,7 +1,7 @@
 /** The group of the course, which has no peer: one `raftclient` and three `raftserver`. */
 import { equal } from 'node:assert/strict'
 import { readFileSync, statSync, writeFileSync } from 'node:fs'
-import { freePorts } from '@kontiki/testing/internal/process'
+import { freePorts } from '@kontiki/testing/internal/process/index.js'
 import { ownProgram } from './programs.ts'
 import { listOf, until } from './repetition.ts'
 import type { SweepGroup } from './sweep-group.ts'

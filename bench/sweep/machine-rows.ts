@@ -1,7 +1,7 @@
 /** The group of `defineMachine`, which has no peer: commands, queries, a snapshot, a restart. */
 import { equal } from 'node:assert/strict'
 import { join } from 'node:path'
-import { freePorts } from '@kontiki/testing/internal/process'
+import { freePorts } from '@kontiki/testing/internal/process/index.js'
 import { openAdmin, openClient } from 'kontiki'
 import { listOf, repeat, timeoutMs } from './repetition.ts'
 import { seats } from './seats.ts'

@@ -1,5 +1,5 @@
 /** The loops of the rows, and the keys and texts that they number. */
-import { waitFor } from '@kontiki/testing/internal/process'
+import { waitFor } from '@kontiki/testing/internal/process/index.js'
 
 /** The limit for each call and each wait. */
 export const timeoutMs = 120_000

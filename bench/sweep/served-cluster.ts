@@ -1,7 +1,7 @@
 /** Servers of `kontiki serve`, and the calls of etcd's JSON gateway that find a follower. */
 import { equal } from 'node:assert/strict'
 import { connect } from 'node:net'
-import { freePorts, type Program } from '@kontiki/testing/internal/process'
+import { freePorts, type Program } from '@kontiki/testing/internal/process/index.js'
 import { kontiki } from './programs.ts'
 import { listOf, until } from './repetition.ts'
 import type { Trial } from './trial.ts'

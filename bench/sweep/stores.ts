@@ -1,5 +1,5 @@
 /** Opens Kontiki's store: as a member, as a member in a thread, or as a client of servers. */
-import { freePorts } from '@kontiki/testing/internal/process'
+import { freePorts } from '@kontiki/testing/internal/process/index.js'
 import { connectStore, openAdmin, openStore, type Store, type StoreMachines } from 'kontiki'
 import { defineDatabase } from 'kontiki/sqlite'
 import { Group } from '../load/group.mjs'

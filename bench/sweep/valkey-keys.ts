@@ -1,6 +1,6 @@
 /** One server of Valkey that syncs each write, with those methods of a store that the rows call. */
 import { setTimeout as delay } from 'node:timers/promises'
-import { freePorts } from '@kontiki/testing/internal/process'
+import { freePorts } from '@kontiki/testing/internal/process/index.js'
 import { Redis } from 'ioredis'
 import { untilOpen } from './served-cluster.ts'
 import type { Peer } from './sweep-group.ts'

@@ -1,9 +1,12 @@
 /** Targets of the fuzzer that decode network data, without a server. */
 import { isDeepStrictEqual } from 'node:util'
-import * as wire from 'kontiki/internal/wire'
-import { ByteAccount, ByteBudget } from '../../packages/kontiki/dist/transport/byte-budget.js'
-import { FrameReader } from '../../packages/kontiki/dist/transport/framing.js'
-import * as controls from '../../packages/kontiki/dist/transport/handshake.js'
+import * as wire from 'kontiki/internal/consensus/wire/index.js'
+import {
+  ByteAccount,
+  ByteBudget,
+} from '../../packages/kontiki/dist/cluster/transport/byte-budget.js'
+import { FrameReader } from '../../packages/kontiki/dist/cluster/transport/framing.js'
+import * as controls from '../../packages/kontiki/dist/cluster/transport/handshake.js'
 import { clientRequest, edges, joined, mutated, oddTexts, peerMessage } from './inputs.mjs'
 
 /** Checks that decoded messages are the same after they are encoded and decoded again. */

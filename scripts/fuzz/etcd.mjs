@@ -1,8 +1,8 @@
 /** Target of the fuzzer for etcd's API. The JSON gateway leads to the same handlers as gRPC. */
 import { request } from 'node:http'
-import { serveEtcd } from '@kontiki/server/internal/etcd'
-import { StoreMachine } from 'kontiki/internal/store'
-import { openStoreMember } from 'kontiki/internal/store-api'
+import { serveEtcd } from '@kontiki/server/internal/etcd/index.js'
+import { StoreMachine } from 'kontiki/internal/store/machine/index.js'
+import { openStoreMember } from 'kontiki/internal/store/open-store/index.js'
 import { edges, mutated, mutatedJson } from './inputs.mjs'
 
 const host = '127.0.0.1'

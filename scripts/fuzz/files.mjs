@@ -4,16 +4,20 @@
  * contents cannot be predicted, but the error must still be a regular one.
  */
 import { crc32 } from 'node:zlib'
-import { ClusterProcess } from '@kontiki/testing/internal/sim'
+import { ClusterProcess } from '@kontiki/testing/internal/sim/index.js'
 import { Random } from 'kontiki/internal/base/random.js'
-import { openData } from 'kontiki/internal/member'
-import { inspectDirectory, MemoryStorage, openSegmentedLog } from 'kontiki/internal/storage'
+import { openData } from 'kontiki/internal/cluster/member/index.js'
+import {
+  inspectDirectory,
+  MemoryStorage,
+  openSegmentedLog,
+} from 'kontiki/internal/consensus/storage/index.js'
 import {
   frameExtent,
   markBytes,
   readMark,
   sectorBytes,
-} from '../../packages/kontiki/dist/storage/format.js'
+} from '../../packages/kontiki/dist/consensus/storage/format.js'
 import {
   entryJson,
   problemsOf,

@@ -3,11 +3,11 @@
  * functions that mutate them.
  */
 
-import * as raft from 'kontiki/internal/raft'
-import * as states from 'kontiki/internal/state-machine'
-import * as store from 'kontiki/internal/store'
-import * as wire from 'kontiki/internal/wire'
-import { contradictionIn } from '../../packages/kontiki/dist/wire/validation.js'
+import * as raft from 'kontiki/internal/consensus/raft/index.js'
+import * as states from 'kontiki/internal/consensus/state-machine/index.js'
+import * as wire from 'kontiki/internal/consensus/wire/index.js'
+import * as store from 'kontiki/internal/store/machine/index.js'
+import { contradictionIn } from '../../packages/kontiki/dist/consensus/wire/validation.js'
 
 /** Numbers at the limits of fields, lengths and counts. */
 export const edges = [

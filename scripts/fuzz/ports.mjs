@@ -9,11 +9,15 @@ import { mkdirSync, mkdtempSync, rmSync, statSync, symlinkSync, writeFileSync } 
 import { connect, createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { freePorts } from '@kontiki/testing/internal/process'
+import { freePorts } from '@kontiki/testing/internal/process/index.js'
 import { openServer } from 'kontiki'
 import { parseAddress } from 'kontiki/internal/base/server-address.js'
-import { directoryHolder, lockDirectory } from 'kontiki/internal/disk'
-import { decodeEnvelope, encodeClientMessage, responseTo } from 'kontiki/internal/wire'
+import { directoryHolder, lockDirectory } from 'kontiki/internal/cluster/disk/index.js'
+import {
+  decodeEnvelope,
+  encodeClientMessage,
+  responseTo,
+} from 'kontiki/internal/consensus/wire/index.js'
 import { UdpTransport } from '../../course/dist/udp/udp-transport.js'
 import { HostileFrames } from '../hostile-frames.mjs'
 import { noise } from './inputs.mjs'

@@ -4,15 +4,18 @@
  * server has stopped, all answer, and all can restart with their stored data.
  */
 import { crc32 } from 'node:zlib'
-import { CourseServer, defaultCourseOptions } from '@kontiki/course/internal/server'
-import { ClusterProcess, Simulation } from '@kontiki/testing/internal/sim'
+import { CourseServer, defaultCourseOptions } from '@kontiki/course/internal/server/index.js'
+import { ClusterProcess, Simulation } from '@kontiki/testing/internal/sim/index.js'
 import { Random } from 'kontiki/internal/base/random.js'
-import { ClusterMember } from 'kontiki/internal/member'
-import { clientListener } from 'kontiki/internal/replica'
-import { MemoryStorage } from 'kontiki/internal/storage'
-import { StoreMachine } from 'kontiki/internal/store'
-import * as wire from 'kontiki/internal/wire'
-import { decodeControlFrame, encodeHello } from '../../packages/kontiki/dist/transport/handshake.js'
+import { ClusterMember } from 'kontiki/internal/cluster/member/index.js'
+import { clientListener } from 'kontiki/internal/consensus/replica/index.js'
+import { MemoryStorage } from 'kontiki/internal/consensus/storage/index.js'
+import * as wire from 'kontiki/internal/consensus/wire/index.js'
+import { StoreMachine } from 'kontiki/internal/store/machine/index.js'
+import {
+  decodeControlFrame,
+  encodeHello,
+} from '../../packages/kontiki/dist/cluster/transport/handshake.js'
 import { hello, intruderAddress } from './decoders.mjs'
 import * as inputs from './inputs.mjs'
 

@@ -1,5 +1,5 @@
 /** Three members of Kontiki, and the API server, controller manager and scheduler on them. */
-import { freePorts, waitFor } from '@kontiki/testing/internal/process'
+import { freePorts, waitFor } from '@kontiki/testing/internal/process/index.js'
 import { HttpsClient } from './https.ts'
 import { Machine, withFlags } from './kubeadm.ts'
 import { Member, patienceMs } from './members.ts'

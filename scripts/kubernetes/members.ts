@@ -1,7 +1,7 @@
 /** The members of Kontiki. They start with kubeadm's command, and join as with `kubeadm join`. */
 import { rmSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
-import { waitFor } from '@kontiki/testing/internal/process'
+import { waitFor } from '@kontiki/testing/internal/process/index.js'
 import { HttpsClient, type Identity } from './https.ts'
 import { type Machine, withFlags } from './kubeadm.ts'
 import { Pod } from './pod.ts'

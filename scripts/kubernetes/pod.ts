@@ -1,6 +1,6 @@
 /** A program of the control plane, with its log in a file. */
 import { appendFileSync } from 'node:fs'
-import { Program } from '@kontiki/testing/internal/process'
+import { Program } from '@kontiki/testing/internal/process/index.js'
 
 export class Pod {
   readonly name: string

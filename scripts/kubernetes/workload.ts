@@ -1,7 +1,7 @@
 /** What is written during the faults, and the comparison with what Kubernetes has afterwards. */
 import { setTimeout as delay } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
-import { waitFor } from '@kontiki/testing/internal/process'
+import { waitFor } from '@kontiki/testing/internal/process/index.js'
 import { gone, type HttpsClient, Refusal } from './https.ts'
 import { patienceMs } from './members.ts'
 import * as objects from './objects.ts'

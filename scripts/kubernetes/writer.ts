@@ -1,5 +1,5 @@
 /** Writes that happen exactly once: after a failure, a read shows whether one has taken effect. */
-import { waitFor } from '@kontiki/testing/internal/process'
+import { waitFor } from '@kontiki/testing/internal/process/index.js'
 import { type HttpsClient, Refusal } from './https.ts'
 import { patienceMs } from './members.ts'
 import { paths, type Resource } from './objects.ts'

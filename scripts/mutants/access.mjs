@@ -1,12 +1,12 @@
 // Mutants of access control. list.mjs describes the fields. The simulator has no users.
 
-const access = 'packages/kontiki/src/store/access.ts'
-const guard = 'packages/kontiki/src/store-api/guard.ts'
-const logins = 'packages/kontiki/src/store-api/logins.ts'
+const access = 'packages/kontiki/src/store/machine/access.ts'
+const guard = 'packages/kontiki/src/store/access/guard.ts'
+const logins = 'packages/kontiki/src/store/access/logins.ts'
 
-const ofAccess = ['packages/kontiki/test/store/access.test.ts']
-const ofGuard = ['packages/kontiki/test/store-api/outdated-users.test.ts']
-const ofLogins = ['packages/kontiki/test/store-api/logins.test.ts']
+const ofAccess = ['packages/kontiki/test/store-machine/access.test.ts']
+const ofGuard = ['packages/kontiki/test/store/outdated-users.test.ts']
+const ofLogins = ['packages/kontiki/test/store/logins.test.ts']
 
 /** @type {import('./list.mjs').Mutant[]} */
 export const mutantsOfAccess = [

@@ -8,7 +8,9 @@ interface Mutant {
 
 /** Whether a mutant changes only the core, and is not known to cost only availability. */
 export function breaksSafetyOfCore({ name, file = '', edits = [{ file }] }: Mutant): boolean {
-  const isInCore = edits.every((edit) => edit.file.startsWith('packages/kontiki/src/raft/'))
+  const isInCore = edits.every((edit) =>
+    edit.file.startsWith('packages/kontiki/src/consensus/raft/'),
+  )
   return isInCore && !livenessMutants.has(name)
 }
 

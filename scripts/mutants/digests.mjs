@@ -7,7 +7,7 @@ const tests = ['packages/kontiki/test/replica/digests.test.ts']
 export const mutantsOfDigests = [
   {
     name: 'digest-without-outcomes',
-    file: 'packages/kontiki/src/state-machine/session-machine.ts',
+    file: 'packages/kontiki/src/consensus/state-machine/session-machine.ts',
     replace: '    writeOutcome(this.#digestInput.number(entry.index), outcome)\n',
     by: '    this.#digestInput.number(entry.index)\n',
     bug: 'the digest covers the applied entries but not their results',
@@ -15,7 +15,7 @@ export const mutantsOfDigests = [
   },
   {
     name: 'digest-judged-without-a-majority',
-    file: 'packages/kontiki/src/replica/state-digests.ts',
+    file: 'packages/kontiki/src/consensus/replica/state-digests.ts',
     replace:
       'if (hasQuorum(configuration, independentVotersOf(configuration, all, digest))) return',
     by: 'if (independentVotersOf(configuration, all, digest).size > 0) return',
@@ -24,7 +24,7 @@ export const mutantsOfDigests = [
   },
   {
     name: 'digest-of-a-sent-state-counts',
-    file: 'packages/kontiki/src/replica/state-digests.ts',
+    file: 'packages/kontiki/src/consensus/replica/state-digests.ts',
     replace: 'byOrigin.set(voice.origin, id)',
     by: 'byOrigin.set(id, id)',
     bug: 'a wrong server and the one with its snapshot outvote the correct one',
@@ -32,7 +32,7 @@ export const mutantsOfDigests = [
   },
   {
     name: 'digest-origin-forgotten',
-    file: 'packages/kontiki/src/replica/replica.ts',
+    file: 'packages/kontiki/src/consensus/replica/replica.ts',
     replace: 'take: () => this.#machine.snapshot(this.#digests?.origin ?? this.id)',
     by: 'take: () => this.#machine.snapshot(this.id)',
     bug: "after a restart, a received state counts as the server's own",
@@ -40,7 +40,7 @@ export const mutantsOfDigests = [
   },
   {
     name: 'digest-verdict-of-anybody',
-    file: 'packages/kontiki/src/replica/state-digests.ts',
+    file: 'packages/kontiki/src/consensus/replica/state-digests.ts',
     replace: '      if (from === leaderId) this.#compare(index, digest)\n',
     by: '      this.#compare(index, digest)\n',
     bug: 'a server with a wrong state can stop the others',
@@ -48,7 +48,7 @@ export const mutantsOfDigests = [
   },
   {
     name: 'parted-leader-goes-on',
-    file: 'packages/kontiki/src/replica/state-digests.ts',
+    file: 'packages/kontiki/src/consensus/replica/state-digests.ts',
     replace: '    this.#compare(index, right)\n  }\n',
     by: '  }\n',
     bug: 'a leader with a wrong state continues to answer, and sends its state to others',
@@ -56,7 +56,7 @@ export const mutantsOfDigests = [
   },
   {
     name: 'parted-follower-not-told',
-    file: 'packages/kontiki/src/replica/state-digests.ts',
+    file: 'packages/kontiki/src/consensus/replica/state-digests.ts',
     replace: 'if (id === state.id || (digest === right && origin === id)) continue',
     by: 'if (id === state.id || origin === id) continue',
     bug: 'the leader does not inform a follower whose state is wrong',

@@ -2,7 +2,7 @@
 // fields.
 
 const overrides = { discovery: true }
-const folder = 'packages/kontiki/src/discovery'
+const folder = 'packages/kontiki/src/cluster/discovery'
 
 /** @type {import('./list.mjs').Mutant[]} */
 export const mutantsOfDiscovery = [
@@ -112,7 +112,7 @@ export const mutantsOfDiscovery = [
   },
   {
     name: 'voter-replaced-too-early',
-    file: 'packages/kontiki/src/discovery/member-health.ts',
+    file: 'packages/kontiki/src/cluster/discovery/member-health.ts',
     replace: 'silentMs >= replaceAfterMs &&',
     by: 'silentMs >= replaceAfterMs / 3 &&',
     bug: 'a voter loses its vote after a third of replaceAfterMs',

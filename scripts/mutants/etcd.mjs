@@ -1,10 +1,10 @@
 // Mutants of the import from etcd, its procedures and its logins. list.mjs describes the fields.
 
 const source = 'packages/server/src'
-const logins = 'packages/kontiki/src/store-api/logins.ts'
+const logins = 'packages/kontiki/src/store/access/logins.ts'
 
 const ofDirectories = ['packages/server/test/etcd-data/directory.test.ts']
-const ofLogins = ['packages/kontiki/test/store-api/logins.test.ts']
+const ofLogins = ['packages/kontiki/test/store/logins.test.ts']
 
 /** @type {import('./list.mjs').Mutant[]} */
 export const mutantsOfEtcd = [

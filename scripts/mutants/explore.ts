@@ -4,7 +4,7 @@
  */
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
-import type * as Simulator from '@kontiki/testing/internal/sim'
+import type * as Simulator from '@kontiki/testing/internal/sim/index.js'
 
 /** A mutant can make a scope endless. No small scope has this many states without a mutant. */
 const statesMax = 200_000

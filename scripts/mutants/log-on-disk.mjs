@@ -3,20 +3,20 @@
 
 const replicas = ['packages/kontiki/test/replica/log-on-disk.test.ts']
 const reader = ['packages/kontiki/test/storage/entry-reader.test.ts']
-const memory = ['packages/kontiki/test/store/memory.test.ts']
+const memory = ['packages/kontiki/test/store-machine/memory.test.ts']
 
 /** @type {import('./list.mjs').Mutant[]} */
 export const mutantsOfLogOnDisk = [
   {
     name: 'released-before-durable',
-    file: 'packages/kontiki/src/raft/tail.ts',
+    file: 'packages/kontiki/src/consensus/raft/tail.ts',
     replace: 'Math.min(durableIndex, isBacklog',
     by: 'Math.min(durableIndex + 1000, isBacklog',
     bug: 'an entry leaves memory before the disk has it',
   },
   {
     name: 'log-stays-in-memory',
-    file: 'packages/kontiki/src/raft/tail.ts',
+    file: 'packages/kontiki/src/consensus/raft/tail.ts',
     replace: '  if (bytes <= tailBytes) return\n',
     by: '  if (bytes <= tailBytes + 1e9) return\n',
     bug: 'no entry leaves memory',
@@ -24,7 +24,7 @@ export const mutantsOfLogOnDisk = [
   },
   {
     name: 'pages-stay-in-memory',
-    file: 'packages/kontiki/src/raft/tail.ts',
+    file: 'packages/kontiki/src/consensus/raft/tail.ts',
     replace: '  if (stored.pages.length > 0) stored.pages',
     by: '  if (stored.pages.length > 1e9) stored.pages',
     bug: 'entries that were read back stay in memory',
@@ -32,7 +32,7 @@ export const mutantsOfLogOnDisk = [
   },
   {
     name: 'truncated-entries-in-a-page',
-    file: 'packages/kontiki/src/raft/tail.ts',
+    file: 'packages/kontiki/src/consensus/raft/tail.ts',
     replace: ' || !log.matches(one.index, one.term))',
     by: ')',
     bug: 'entries of an old segment are applied although later ones have replaced them',
@@ -40,7 +40,7 @@ export const mutantsOfLogOnDisk = [
   },
   {
     name: 'entry-read-by-index-alone',
-    file: 'packages/kontiki/src/storage/entry-reader.ts',
+    file: 'packages/kontiki/src/consensus/storage/entry-reader.ts',
     replace: '(index === first.index && term === first.term)',
     by: '(index === first.index && term > 0)',
     bug: 'a read returns a truncated entry instead of its replacement',
@@ -48,7 +48,7 @@ export const mutantsOfLogOnDisk = [
   },
   {
     name: 'terms-on-disk-survive-truncation',
-    file: 'packages/kontiki/src/raft/log.ts',
+    file: 'packages/kontiki/src/consensus/raft/log.ts',
     replace: '      this.stored?.truncateAfter(from - 1, this.termAt(from - 1))\n',
     by: '',
     bug: 'replaced entries keep the terms of the entries that a restart left on disk',
@@ -56,14 +56,14 @@ export const mutantsOfLogOnDisk = [
   },
   {
     name: 'configuration-on-disk-forgotten',
-    file: 'packages/kontiki/src/raft/state.ts',
+    file: 'packages/kontiki/src/consensus/raft/state.ts',
     replace: 'stored?.configurations ?? recovered.entries',
     by: 'stored?.tail ?? recovered.entries',
     bug: 'a restart misses the configurations before the tail',
   },
   {
     name: 'lost-entry-keeps-the-log',
-    file: 'packages/kontiki/src/raft/trimming.ts',
+    file: 'packages/kontiki/src/consensus/raft/trimming.ts',
     replace: "  if (role.kind === 'leader' && !hasGap) index",
     by: "  if (role.kind === 'leader') index",
     bug: 'a follower waits for ever for an entry that the disk of the leader has lost',
@@ -71,7 +71,7 @@ export const mutantsOfLogOnDisk = [
   },
   {
     name: 'log-not-held-for-a-lagging-follower',
-    file: 'packages/kontiki/src/raft/trimming.ts',
+    file: 'packages/kontiki/src/consensus/raft/trimming.ts',
     replace: 'peer.installedAt !== null || prefersLogOverSnapshot(raft, peer)',
     by: 'peer.installedAt !== null || (prefersLogOverSnapshot(raft, peer) && matchIndex < 0)',
     bug: 'a follower that is catching up from the log is sent the whole state',
@@ -79,7 +79,7 @@ export const mutantsOfLogOnDisk = [
   },
   {
     name: 'log-held-for-a-dead-follower',
-    file: 'packages/kontiki/src/raft/trimming.ts',
+    file: 'packages/kontiki/src/consensus/raft/trimming.ts',
     replace: 'const silentFollowerTimeouts = 4',
     by: 'const silentFollowerTimeouts = 4e9',
     bug: 'a follower that is down keeps the log from being trimmed',
@@ -87,7 +87,7 @@ export const mutantsOfLogOnDisk = [
   },
   {
     name: 'log-held-on-a-full-disk',
-    file: 'packages/kontiki/src/raft/trimming.ts',
+    file: 'packages/kontiki/src/consensus/raft/trimming.ts',
     replace: '  return !diskIsFull && logBytesOf(log) <= bytesMax',
     by: '  return diskIsFull || logBytesOf(log) <= bytesMax',
     bug: 'a slow follower keeps the disk of the leader full',
@@ -95,7 +95,7 @@ export const mutantsOfLogOnDisk = [
   },
   {
     name: 'log-held-only-as-in-memory',
-    file: 'packages/kontiki/src/raft/trimming.ts',
+    file: 'packages/kontiki/src/consensus/raft/trimming.ts',
     replace: 'const heldLogToSnapshotRatio = 4',
     by: 'const heldLogToSnapshotRatio = 0',
     bug: 'a new member of a large cluster needs one snapshot after the other',
@@ -103,7 +103,7 @@ export const mutantsOfLogOnDisk = [
   },
   {
     name: 'sparse-slabs-are-kept',
-    file: 'packages/kontiki/src/store/key-space.ts',
+    file: 'packages/kontiki/src/store/machine/key-space.ts',
     replace: '    yield* this.records.returnMemory()\n',
     by: '',
     bug: 'a few old keys keep the memory of a compacted history',
@@ -111,7 +111,7 @@ export const mutantsOfLogOnDisk = [
   },
   {
     name: 'compaction-by-the-old-quota',
-    file: 'packages/kontiki/src/store/upkeep.ts',
+    file: 'packages/kontiki/src/store/machine/upkeep.ts',
     replace: 'tick(nowMs, { ...stats, quotaBytes })',
     by: 'tick(nowMs, stats)',
     bug: 'a restored store loses its history before its quota is raised',

@@ -1,7 +1,7 @@
 // Mutants of on-disk state machines, and of SQLite's transactions and their write lock. list.mjs
 // describes the fields.
 
-const runner = 'packages/kontiki/src/state-machine/disk-runner.ts'
+const runner = 'packages/kontiki/src/consensus/state-machine/disk-runner.ts'
 const overrides = { onDisk: true }
 
 /** @type {import('./list.mjs').Mutant[]} */
@@ -24,7 +24,7 @@ export const mutantsOfMachinesOnDisk = [
   },
   {
     name: 'files-ahead-of-the-log',
-    file: 'packages/kontiki/src/replica/disk-machines.ts',
+    file: 'packages/kontiki/src/consensus/replica/disk-machines.ts',
     replace: 'Math.min(commitIndex, durableIndex, index',
     by: 'Math.min(commitIndex, index',
     bug: 'an on-disk state machine executes entries that a crash removes from its own log',
@@ -32,7 +32,7 @@ export const mutantsOfMachinesOnDisk = [
   },
   {
     name: 'repeat-in-a-batch',
-    file: 'packages/kontiki/src/state-machine/look-ahead.ts',
+    file: 'packages/kontiki/src/consensus/state-machine/look-ahead.ts',
     replace: ' ?? this.#session.response(sequenceNum)',
     by: ' ?? null',
     bug: 'a batch contains the repeat of a command that was executed before',

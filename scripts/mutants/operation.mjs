@@ -1,17 +1,17 @@
 // Mutants of what keeps a cluster safe in operation: the activation of features in a rolling
 // deploy, the quota, and backups. list.mjs describes the fields.
 
-const features = 'packages/kontiki/src/state-machine/features.ts'
-const defined = 'packages/kontiki/src/machines/machine-runner.ts'
-const machine = 'packages/kontiki/src/store/store-machine.ts'
-const upkeep = 'packages/kontiki/src/store/upkeep.ts'
-const backup = 'packages/kontiki/src/library/backup.ts'
+const features = 'packages/kontiki/src/consensus/state-machine/features.ts'
+const defined = 'packages/kontiki/src/api/machines/machine-runner.ts'
+const machine = 'packages/kontiki/src/store/machine/store-machine.ts'
+const upkeep = 'packages/kontiki/src/store/machine/upkeep.ts'
+const backup = 'packages/kontiki/src/api/open-client/backup.ts'
 const restore = 'packages/server/src/commands/backup.ts'
-const continuation = 'packages/kontiki/src/member/continuation.ts'
+const continuation = 'packages/kontiki/src/cluster/member/continuation.ts'
 
 const deploys = ['packages/testing/test/machines/defined-machines.test.ts']
 const testsOfFeatures = ['packages/kontiki/test/state-machine/features.test.ts']
-const testsOfMachine = ['packages/kontiki/test/store/store-machine.test.ts']
+const testsOfMachine = ['packages/kontiki/test/store-machine/store-machine.test.ts']
 const restores = ['packages/server/test/commands/backup.slow.test.ts']
 
 /** @type {import('./list.mjs').Mutant[]} */
@@ -26,15 +26,15 @@ const activation = [
   },
   {
     name: 'write-before-established-features',
-    file: 'packages/kontiki/src/host/activation.ts',
+    file: 'packages/kontiki/src/cluster/host/activation.ts',
     replace: '(isFirstUse || this.#awaitsEstablished(request))',
     by: 'isFirstUse',
     bug: 'a new leader applies its first commands by an old rule',
-    tests: ['packages/testing/test/keys/established.test.ts'],
+    tests: ['packages/kontiki/test/keys/established.test.ts'],
   },
   {
     name: 'old-leader-keeps-the-leadership',
-    file: 'packages/kontiki/src/host/activation.ts',
+    file: 'packages/kontiki/src/cluster/host/activation.ts',
     replace: 'features.lacking.length > 0',
     by: 'features.lacking.length < 0',
     bug: 'calls fail while the last release leads and a member is down',
@@ -146,7 +146,7 @@ const quota = [
     replace: 'isShortOfSpace(stats) && this.#retentionMs !== Infinity',
     by: 'false',
     bug: 'the history is kept for its whole time, although it fills the store',
-    tests: ['packages/kontiki/test/store/upkeep.test.ts'],
+    tests: ['packages/kontiki/test/store-machine/upkeep.test.ts'],
   },
 ]
 
@@ -158,11 +158,11 @@ const backups = [
     replace: 'const index = committed ??',
     by: 'const index = (committed && 0) ??',
     bug: 'a backup from a follower that is behind lacks completed changes',
-    tests: ['packages/kontiki/test/library/backup.test.ts'],
+    tests: ['packages/kontiki/test/api/backup.test.ts'],
   },
   {
     name: 'damaged-backup-restored',
-    file: 'packages/kontiki/src/library/backup-file.ts',
+    file: 'packages/kontiki/src/api/open-client/backup-file.ts',
     replace: 'if (!digest.equals(',
     by: 'if (false && !digest.equals(',
     bug: 'the checksum of a backup is not compared',
@@ -186,7 +186,7 @@ const backups = [
   },
   {
     name: 'bootstrap-with-different-backups',
-    file: 'packages/kontiki/src/member/cluster-identity.ts',
+    file: 'packages/kontiki/src/cluster/member/cluster-identity.ts',
     replace: 'const text = this.#backup === null ?',
     by: 'const text = true ?',
     bug: 'servers with different data create one cluster',
@@ -198,43 +198,43 @@ const backups = [
 const joining = [
   {
     name: 'store-features-not-restored',
-    file: 'packages/kontiki/src/store/store-machine.ts',
+    file: 'packages/kontiki/src/store/machine/store-machine.ts',
     replace: 'this.features.restore(header.features)',
     by: '',
     bug: 'a store that starts from a snapshot uses the rules of the first version',
-    tests: ['packages/kontiki/test/store/features.test.ts'],
+    tests: ['packages/kontiki/test/store-machine/features.test.ts'],
   },
   {
     name: 'other-version-not-reported',
-    file: 'packages/kontiki/src/member/admission.ts',
+    file: 'packages/kontiki/src/cluster/member/admission.ts',
     replace: 'otherVersion !== undefined',
     by: 'false',
     bug: 'a server with another protocol is refused without the reason',
-    tests: ['packages/kontiki/test/library/admission.test.ts'],
+    tests: ['packages/kontiki/test/api/admission.test.ts'],
   },
   {
     name: 'any-join-token',
-    file: 'packages/kontiki/src/member/joining.ts',
+    file: 'packages/kontiki/src/cluster/member/joining.ts',
     replace: 'invitationFor(joinToken, hash) === incarnationOf(raft.configuration, serverId)',
     by: 'true',
     bug: 'a server joins with a wrong token',
-    tests: ['packages/kontiki/test/library/join-tokens.slow.test.ts'],
+    tests: ['packages/kontiki/test/api/join-tokens.slow.test.ts'],
   },
   {
     name: 'claim-replaces-token',
-    file: 'packages/kontiki/src/member/joining.ts',
+    file: 'packages/kontiki/src/cluster/member/joining.ts',
     replace: 'return !isListed &&',
     by: 'return false &&',
     bug: 'a server joins by claiming a later configuration',
-    tests: ['packages/kontiki/test/library/join-tokens.slow.test.ts'],
+    tests: ['packages/kontiki/test/api/join-tokens.slow.test.ts'],
   },
   {
     name: 'invited-server-accepted',
-    file: 'packages/kontiki/src/member/joining.ts',
+    file: 'packages/kontiki/src/cluster/member/joining.ts',
     replace: 'return isInvited',
     by: 'return false',
     bug: 'a server joins without presenting a token',
-    tests: ['packages/kontiki/test/library/join-tokens.slow.test.ts'],
+    tests: ['packages/kontiki/test/api/join-tokens.slow.test.ts'],
   },
 ]
 

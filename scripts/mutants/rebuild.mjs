@@ -10,7 +10,7 @@ const overrides = {
 export const mutantsOfRebuild = [
   {
     name: 'votes-while-rebuilt',
-    file: 'packages/kontiki/src/raft/election.ts',
+    file: 'packages/kontiki/src/consensus/raft/election.ts',
     replace: 'raft.currentTerm && !isRebuilding(raft)',
     by: 'raft.currentTerm && isRebuilding(raft) === isRebuilding(raft)',
     bug: 'a server that has lost its log votes for others that lack what it had acknowledged',
@@ -18,7 +18,7 @@ export const mutantsOfRebuild = [
   },
   {
     name: 'stands-while-rebuilt',
-    file: 'packages/kontiki/src/raft/configuration-history.ts',
+    file: 'packages/kontiki/src/consensus/raft/configuration-history.ts',
     replace: '  if (isRebuilding(raft)) return false\n',
     by: '  if (isRebuilding(raft) && raft.now < 0) return false\n',
     bug: 'a server that has lost its log is elected by one that lacks the same',
@@ -26,7 +26,7 @@ export const mutantsOfRebuild = [
   },
   {
     name: 'rebuilt-in-its-old-terms',
-    file: 'packages/kontiki/src/storage/quarantine.ts',
+    file: 'packages/kontiki/src/consensus/storage/quarantine.ts',
     replace: 'Math.max(before?.below ?? 0, termMin)',
     by: 'Math.max(1, (before?.rebuildTerm ?? termMin) + 1)',
     bug: 'nothing keeps a server whose votes are lost from the terms in which it gave them',
@@ -34,7 +34,7 @@ export const mutantsOfRebuild = [
   },
   {
     name: 'rebuilt-by-one-entry',
-    file: 'packages/kontiki/src/raft/election.ts',
+    file: 'packages/kontiki/src/consensus/raft/election.ts',
     replace: '  return log.lastTerm < rebuildTerm',
     by: '  return log.lastTerm < Math.min(rebuildTerm, 1)',
     bug: 'a server that has been sent the beginning of its log votes as if it had the rest',
@@ -42,7 +42,7 @@ export const mutantsOfRebuild = [
   },
   {
     name: 'promises-of-a-lost-log-count',
-    file: 'packages/kontiki/src/raft/acknowledged.ts',
+    file: 'packages/kontiki/src/consensus/raft/acknowledged.ts',
     replace: '(since >= kept.rebuildTerm ?',
     by: '(since >= 0 ?',
     bug: 'a server that is restarted while its log is filled again is locked out (our own)',
@@ -50,7 +50,7 @@ export const mutantsOfRebuild = [
   },
   {
     name: 'answer-from-before-a-loss',
-    file: 'packages/kontiki/src/raft/peer.ts',
+    file: 'packages/kontiki/src/consensus/raft/peer.ts',
     replace: '    this.firstRequestId = this.nextRequestId\n',
     by: '',
     bug: 'the leader counts an acknowledgement from before a known loss',
@@ -58,7 +58,7 @@ export const mutantsOfRebuild = [
   },
   {
     name: 'lost-copy-counted',
-    file: 'packages/kontiki/src/raft/replication.ts',
+    file: 'packages/kontiki/src/consensus/raft/replication.ts',
     replace: 'role.peers.get(id)?.heldIndex',
     by: 'role.peers.get(id)?.matchIndex',
     bug: 'a commit counts a copy that is known to be lost',
@@ -66,7 +66,7 @@ export const mutantsOfRebuild = [
   },
   {
     name: 'term-bound-not-raised',
-    file: 'packages/kontiki/src/storage/segmented-log.ts',
+    file: 'packages/kontiki/src/consensus/storage/segmented-log.ts',
     replace: 'if (!limit?.isReachedBy(currentTerm)) this',
     by: 'if (!limit?.isReachedBy(-currentTerm)) this',
     bug: 'a term is saved that the bound of terms does not cover: damage would hide it',
@@ -74,7 +74,7 @@ export const mutantsOfRebuild = [
   },
   {
     name: 'old-log-outlives-its-end',
-    file: 'packages/kontiki/src/storage/quarantine.ts',
+    file: 'packages/kontiki/src/consensus/storage/quarantine.ts',
     replace: '  const begun = { ...bound, isClearing: false }\n',
     by: '  const begun = { ...bound, isClearing: true }\n',
     bug: 'a log that was rebuilt once is discarded again at each start, with its new entries',

@@ -2,13 +2,13 @@
 // rebuild term in the core are in rebuild.mjs.
 
 const members = { members: true, servers: 3 }
-const selfRepair = ['packages/kontiki/test/library/self-repair.test.ts']
+const selfRepair = ['packages/kontiki/test/api/self-repair.test.ts']
 
 /** @type {import('./list.mjs').Mutant[]} */
 export const mutantsOfRepair = [
   {
     name: 'rebuilt-in-the-leaders-term',
-    file: 'packages/kontiki/src/member/repairs.ts',
+    file: 'packages/kontiki/src/cluster/member/repairs.ts',
     replace: 'leaderTerm + termMargin',
     by: 'leaderTerm + 0 * termMargin',
     bug: 'a server whose bound on terms is lost or old votes again in a term that it has used',
@@ -16,7 +16,7 @@ export const mutantsOfRepair = [
   },
   {
     name: 'rebuilt-without-a-majority',
-    file: 'packages/kontiki/src/member/leader-probe.ts',
+    file: 'packages/kontiki/src/cluster/member/leader-probe.ts',
     replace: '    if (term > this.#term) [',
     by: '    if (term > 0) return term\n    if (term > this.#term) [',
     bug: 'a damaged majority quarantines its files for a leader that is about to step down',
@@ -24,7 +24,7 @@ export const mutantsOfRepair = [
   },
   {
     name: 'rebuild-ends-with-its-file',
-    file: 'packages/kontiki/src/member/directory.ts',
+    file: 'packages/kontiki/src/cluster/member/directory.ts',
     replace: '!log.isBlank && log.lastTerm === log.currentTerm',
     by: 'log.lastTerm >= 0',
     bug: 'a server that loses terms.json during its rebuild votes with a part of its log',
@@ -32,7 +32,7 @@ export const mutantsOfRepair = [
   },
   {
     name: 'stale-directory-keeps-its-count',
-    file: 'packages/kontiki/src/member/directory.ts',
+    file: 'packages/kontiki/src/cluster/member/directory.ts',
     replace: 'this.#parts.checksum, rebuildTerm)',
     by: 'this.#parts.checksum, 0 * rebuildTerm)',
     bug: 'a repaired stale member is refused again and again for its count of starts',
@@ -40,7 +40,7 @@ export const mutantsOfRepair = [
   },
   {
     name: 'stale-directory-votes-at-once',
-    file: 'packages/kontiki/src/member/member.ts',
+    file: 'packages/kontiki/src/cluster/member/member.ts',
     replace: '    replica.rebuildFrom(rebuildTerm)\n',
     by: '',
     bug: 'a stale member participates again with the votes and entries of the copy',
@@ -48,7 +48,7 @@ export const mutantsOfRepair = [
   },
   {
     name: 'segment-removed-before-its-snapshot',
-    file: 'packages/kontiki/src/storage/file-repair.ts',
+    file: 'packages/kontiki/src/consensus/storage/file-repair.ts',
     replace: 'if (needed > covered) return',
     by: 'if (needed > covered && covered < 0) return',
     bug: 'a repair removes a damaged segment whose entries no snapshot covers',
@@ -56,7 +56,7 @@ export const mutantsOfRepair = [
   },
   {
     name: 'damaged-segment-stays-in-use',
-    file: 'packages/kontiki/src/storage/file-repair.ts',
+    file: 'packages/kontiki/src/consensus/storage/file-repair.ts',
     replace: '      this.#log.leaveSegment()\n',
     by: '',
     bug: 'a server goes on acknowledging entries that it writes into a deleted file',
@@ -64,7 +64,7 @@ export const mutantsOfRepair = [
   },
   {
     name: 'needed-segment-quarantined',
-    file: 'packages/kontiki/src/storage/quarantine.ts',
+    file: 'packages/kontiki/src/consensus/storage/quarantine.ts',
     replace: '    if (broken === null) {',
     by: '    if (broken === null || numbers.length === 1) {',
     bug: 'a start quarantines damaged segments, although no other file holds their entries',
@@ -72,15 +72,15 @@ export const mutantsOfRepair = [
   },
   {
     name: 'new-files-beside-an-old-snapshot',
-    file: 'packages/kontiki/src/member/repairs.ts',
+    file: 'packages/kontiki/src/cluster/member/repairs.ts',
     replace: '      directory.markStale()\n      this.#replaceMachines',
     by: '      this.#replaceMachines',
     bug: 'the empty files of a state machine are continued from a snapshot that omits them',
-    tests: ['packages/kontiki/test/library/damaged-machines.slow.test.ts'],
+    tests: ['packages/kontiki/test/api/damaged-machines.slow.test.ts'],
   },
   {
     name: 'leader-asked-at-once',
-    file: 'packages/kontiki/src/member/leader-probe.ts',
+    file: 'packages/kontiki/src/cluster/member/leader-probe.ts',
     replace: 'now - this.#heardSince >= patienceMs',
     by: 'now - this.#heardSince >= 0 * patienceMs',
     bug: 'a damaged server trusts a leader of an earlier release that has lost its majority',
@@ -88,7 +88,7 @@ export const mutantsOfRepair = [
   },
   {
     name: 'stale-directory-forgotten',
-    file: 'packages/kontiki/src/member/directory.ts',
+    file: 'packages/kontiki/src/cluster/member/directory.ts',
     replace: '      this.#requireNotStale()\n',
     by: "      if (logId === '') this.#requireNotStale()\n",
     bug: 'a stale member votes again after it and the other servers have restarted',
@@ -96,7 +96,7 @@ export const mutantsOfRepair = [
   },
   {
     name: 'damaged-member-proves-its-read',
-    file: 'packages/kontiki/src/raft/reads.ts',
+    file: 'packages/kontiki/src/consensus/raft/reads.ts',
     replace: 'requestId < damagedReadIdMin && ',
     by: '',
     bug: 'a damaged server counts as a part of the majority that permits its rebuild',
@@ -104,7 +104,7 @@ export const mutantsOfRepair = [
   },
   {
     name: 'rebuild-ignores-its-bound',
-    file: 'packages/kontiki/src/storage/quarantine.ts',
+    file: 'packages/kontiki/src/consensus/storage/quarantine.ts',
     replace: 'Math.max(before?.below ?? 0, termMin)',
     by: 'termMin || (before?.below ?? 0)',
     bug: 'a rebuild ignores terms.json, and reuses terms of which the leader has not heard',
@@ -112,7 +112,7 @@ export const mutantsOfRepair = [
   },
   {
     name: 'waiting-stale-directory-sends',
-    file: 'packages/kontiki/src/member/member.ts',
+    file: 'packages/kontiki/src/cluster/member/member.ts',
     replace: 'if (this.#phase.participates) this.transport.send',
     by: 'this.transport.send',
     bug: 'a stale member asks for votes while it waits for a leader',
@@ -120,7 +120,7 @@ export const mutantsOfRepair = [
   },
   {
     name: 'stale-directory-without-stored-term',
-    file: 'packages/kontiki/src/member/directory.ts',
+    file: 'packages/kontiki/src/cluster/member/directory.ts',
     replace: '    limit.replace(bound)\n',
     by: '',
     bug: 'a stale member that restarts during its rebuild votes with its old log',
@@ -128,7 +128,7 @@ export const mutantsOfRepair = [
   },
   {
     name: 'delayed-answer-extends-lease',
-    file: 'packages/kontiki/src/raft/slow-link.ts',
+    file: 'packages/kontiki/src/consensus/raft/slow-link.ts',
     replace: 'peer.delayedBefore) peer.contactAt =',
     by: 'peer.delayedBefore) peer.contactAt = peer.provenContactAt =',
     bug: 'a lease counts from the arrival of an answer, and outlasts the next election',
@@ -136,7 +136,7 @@ export const mutantsOfRepair = [
   },
   {
     name: 'quarantine-not-synced',
-    file: 'packages/kontiki/src/disk/node-disk.ts',
+    file: 'packages/kontiki/src/cluster/disk/node-disk.ts',
     replace: 'to)),\n    )\n    syncDirectory(this.#system, this.#directory)\n',
     by: 'to)),\n    )\n',
     bug: 'after a power failure, quarantined files return beside the new log',
@@ -144,7 +144,7 @@ export const mutantsOfRepair = [
   },
   {
     name: 'copy-counts-as-independent',
-    file: 'packages/kontiki/src/replica/state-digests.ts',
+    file: 'packages/kontiki/src/consensus/replica/state-digests.ts',
     replace: 'if (coversState(index)) this',
     by: 'if (coversState(index) || index > 0) this',
     bug: 'damaged files and their copy outvote the last intact files (our own)',
@@ -152,7 +152,7 @@ export const mutantsOfRepair = [
   },
   {
     name: 'damaged-end-taken-for-a-crash',
-    file: 'packages/kontiki/src/storage/recovery.ts',
+    file: 'packages/kontiki/src/consensus/storage/recovery.ts',
     replace: 'sequence < durable.sequence',
     by: 'sequence < 0',
     bug: 'a server votes without the acknowledged entries of a zeroed last block (our own)',
@@ -160,15 +160,15 @@ export const mutantsOfRepair = [
   },
   {
     name: 'rebuilt-behind-an-old-welcome',
-    file: 'packages/kontiki/src/member/peer-transport.ts',
+    file: 'packages/kontiki/src/cluster/member/peer-transport.ts',
     replace: 'boot.startId !== 0 &&',
     by: 'boot.startId < 0 &&',
     bug: 'a rebuilt server is taken for stale, and rebuilt again (our own)',
-    tests: ['packages/kontiki/test/library/damaged-logs.test.ts'],
+    tests: ['packages/kontiki/test/api/damaged-logs.test.ts'],
   },
   {
     name: 'intact-terms-repaired',
-    file: 'packages/kontiki/src/member/directory.ts',
+    file: 'packages/kontiki/src/cluster/member/directory.ts',
     replace: '|| this.#termBound() !== null) return',
     by: '|| this.#termBound()?.rebuildTerm) return',
     bug: 'an intact terms.json is taken for a damaged one',

@@ -1,7 +1,7 @@
 // Mutants of sessions (§6.3) and of the service for clients. list.mjs describes the fields. All
 // runs of these mutants have clients with sessions.
 
-const sessionMachine = 'packages/kontiki/src/state-machine/session-machine.ts'
+const sessionMachine = 'packages/kontiki/src/consensus/state-machine/session-machine.ts'
 
 /** @type {import('./list.mjs').Mutant[]} */
 const sessions = [
@@ -44,7 +44,7 @@ const sessions = [
   },
   {
     name: 'only-last-response-kept',
-    file: 'packages/kontiki/src/state-machine/session-table.ts',
+    file: 'packages/kontiki/src/consensus/state-machine/session-table.ts',
     replace: '    this.#responses.set(sequenceNum, response)\n',
     by:
       '    for (const [other] of this.#responses.entries()) this.#responses.delete(other)\n' +
@@ -54,7 +54,7 @@ const sessions = [
   },
   {
     name: 'response-dropped-at-its-own-number',
-    file: 'packages/kontiki/src/state-machine/session-table.ts',
+    file: 'packages/kontiki/src/consensus/state-machine/session-table.ts',
     replace: '      for (let number = from; number < lowestUnanswered; number++)',
     by: '      for (let number = from; number <= lowestUnanswered; number++)',
     bug: 'the response to the lowest unanswered request is dropped, and its repeat carried out',
@@ -79,7 +79,7 @@ const sessions = [
     name: 'expiry-by-local-clock',
     edits: [
       {
-        file: 'packages/kontiki/src/replica/replica.ts',
+        file: 'packages/kontiki/src/consensus/replica/replica.ts',
         replace: 'const outcome = this.#applier.applyStep(entry)',
         by:
           'Object.assign(this.#machine, { localMs: this.#parts.clock.now() })\n' +
@@ -126,7 +126,7 @@ const sessions = [
   },
   {
     name: 'new-leader-takes-its-own-time',
-    file: 'packages/kontiki/src/state-machine/cluster-clock.ts',
+    file: 'packages/kontiki/src/consensus/state-machine/cluster-clock.ts',
     replace: '    this.#timeMs = appliedMs\n',
     by: '    this.#timeMs = now\n',
     bug: "a new leader begins with its own clock's time: sessions expire, or never do",
@@ -142,7 +142,7 @@ const sessions = [
   },
   {
     name: 'oldest-session-not-least-active',
-    file: 'packages/kontiki/src/state-machine/session-table.ts',
+    file: 'packages/kontiki/src/consensus/state-machine/session-table.ts',
     replace: '    this.#unlink(session)\n    this.#append(session)\n',
     by: '',
     bug: 'the first session to expire is the oldest one, even if it is active',
@@ -199,12 +199,12 @@ const service = [
     name: 'waiter-answered-for-another-entry',
     edits: [
       {
-        file: 'packages/kontiki/src/replica/client-service.ts',
+        file: 'packages/kontiki/src/consensus/replica/client-service.ts',
         replace: '    if (waiter.term !== term) {\n',
         by: '    if (waiter.term > term) {\n',
       },
       {
-        file: 'packages/kontiki/src/replica/client-service.ts',
+        file: 'packages/kontiki/src/consensus/replica/client-service.ts',
         replace:
           '    for (const { callers } of this.#waiters.takeAccepted()) {\n' +
           '      fail(callers, this.#refusals.unknown(',
@@ -217,14 +217,14 @@ const service = [
   },
   {
     name: 'unknown-told-as-no-effect',
-    file: 'packages/kontiki/src/replica/client-service.ts',
+    file: 'packages/kontiki/src/consensus/replica/client-service.ts',
     replace: "this.#refusals.unknown('leadership was lost while it waited')",
     by: "this.#refusals.notLeader('leadership was lost while it waited')",
     bug: 'a request in the log of a former leader is reported as not applied',
   },
   {
     name: 'repeat-joins-another-client',
-    file: 'packages/kontiki/src/replica/waiters.ts',
+    file: 'packages/kontiki/src/consensus/replica/waiters.ts',
     replace: '    return this.#sessions.get(clientId)?.get(sequenceNum) ?? null\n',
     by:
       '    const rings = clientId === 0 ? [] : [...this.#sessions.values()]\n' +
@@ -235,12 +235,12 @@ const service = [
     name: 'stored-response-instead-of-execution',
     edits: [
       {
-        file: 'packages/kontiki/src/replica/client-service.ts',
+        file: 'packages/kontiki/src/consensus/replica/client-service.ts',
         replace: "request.kind === 'clientRequest' && request.clientId !== 0",
         by: "request.kind === 'clientRequest'",
       },
       {
-        file: 'packages/kontiki/src/replica/client-service.ts',
+        file: 'packages/kontiki/src/consensus/replica/client-service.ts',
         replace: 'const clientId = isNumbered ? request.clientId : 0',
         by: 'const clientId = isNumbered ? request.clientId || 1e9 : 0',
       },
@@ -249,14 +249,14 @@ const service = [
   },
   {
     name: 'query-before-its-index',
-    file: 'packages/kontiki/src/replica/queries.ts',
+    file: 'packages/kontiki/src/consensus/replica/queries.ts',
     replace: '    } else if (answer.index <= this.#lastApplied) {\n',
     by: '    } else if (answer.index >= 0) {\n',
     bug: 'a read is answered before everything up to its index is applied (§6.4)',
   },
   {
     name: 'waiting-reads-left-hanging',
-    file: 'packages/kontiki/src/replica/queries.ts',
+    file: 'packages/kontiki/src/consensus/replica/queries.ts',
     replace: '    const readers = this.#unapplied.splice(0).map(({ reader }) => reader)\n',
     by: '    const readers: PendingQuery[] = []\n',
     bug: 'reads wait forever after their leader has gone',
@@ -264,35 +264,35 @@ const service = [
   },
   {
     name: 'stale-reads-for-all',
-    file: 'packages/kontiki/src/replica/queries.ts',
+    file: 'packages/kontiki/src/consensus/replica/queries.ts',
     replace: "    if (consistency === 'stale') {\n",
     by: "    if (consistency !== 'lease') {\n",
     bug: 'every server answers linearizable reads from its own state (etcd before 3.0)',
   },
   {
     name: 'accepted-command-refused-at-step-down',
-    file: 'packages/kontiki/src/replica/client-service.ts',
+    file: 'packages/kontiki/src/consensus/replica/client-service.ts',
     replace: "this.#refusals.unknown('leadership was lost'))",
     by: 'this.#refusals.notLeader())',
     bug: 'a command accepted in the turn of a step-down is reported as not applied',
   },
   {
     name: 'accepted-command-refused-at-close',
-    file: 'packages/kontiki/src/replica/client-service.ts',
+    file: 'packages/kontiki/src/consensus/replica/client-service.ts',
     replace: "fail(unknown, failure('unknown', message))",
     by: "fail(unknown, failure('unavailable', message))",
     bug: 'a closing leader reports accepted commands as not applied',
   },
   {
     name: 'session-evicted-early',
-    file: 'packages/kontiki/src/state-machine/session-machine.ts',
+    file: 'packages/kontiki/src/consensus/state-machine/session-machine.ts',
     replace: 'this.#timeMs - this.#rules.sessionTimeoutMs)',
     by: 'this.#timeMs - this.#rules.sessionTimeoutMs / 2)',
     bug: 'sessions expire after half of their timeout',
   },
   {
     name: 'renewal-despite-proposed-checkpoint',
-    file: 'packages/kontiki/src/store/lease-checkpoints.ts',
+    file: 'packages/kontiki/src/store/machine/lease-checkpoints.ts',
     replace: ' && !this.#proposedLeaseIds.has(leaseId)',
     by: '',
     bug: 'a checkpoint in flight shortens a renewed lease',

@@ -1,6 +1,6 @@
 // Mutants of the rules for slow links, silent connections, and leaders that cannot serve.
 
-const core = 'packages/kontiki/src/raft'
+const core = 'packages/kontiki/src/consensus/raft'
 const members = { members: true }
 
 /** @type {import('./list.mjs').Mutant[]} */
@@ -39,7 +39,7 @@ export const mutantsOfSlowness = [
   },
   {
     name: 'client-repeats-large-request',
-    file: 'packages/kontiki/src/client/sending.ts',
+    file: 'packages/kontiki/src/consensus/client/sending.ts',
     replace: '    if (now >= until) return false\n',
     by: '    if (now >= Math.min(until, sentAt + timeoutMs)) return false\n',
     bug: 'a client gives up a server to which its large request is still on its way',
@@ -47,7 +47,7 @@ export const mutantsOfSlowness = [
   },
   {
     name: 'own-close-is-a-death',
-    file: 'packages/kontiki/src/member/peer-transport.ts',
+    file: 'packages/kontiki/src/cluster/member/peer-transport.ts',
     replace: "error.code === 'CONNECTION_LOST'",
     by: "error.code !== ''",
     bug: 'a follower closes a silent connection, and starts an election before its timeout',

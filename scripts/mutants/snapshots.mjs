@@ -7,21 +7,21 @@ const plays = ['test/scenarios.test.ts']
 export const mutantsOfSnapshots = [
   {
     name: 'snapshot-taken-for-held',
-    file: 'packages/kontiki/src/raft/install-snapshot.ts',
+    file: 'packages/kontiki/src/consensus/raft/install-snapshot.ts',
     replace: '  return lastIndex <= commitIndex || log.matches(lastIndex, lastTerm)',
     by: '  return lastIndex <= commitIndex || (lastTerm > 0 && lastIndex <= log.lastIndex)',
     bug: 'a log of sufficient length is assumed to match the snapshot (hashicorp/raft 697)',
   },
   {
     name: 'snapshot-installed-behind-commit',
-    file: 'packages/kontiki/src/raft/install-snapshot.ts',
+    file: 'packages/kontiki/src/consensus/raft/install-snapshot.ts',
     replace: '  return lastIndex <= commitIndex || log.matches(lastIndex, lastTerm)',
     by: '  return commitIndex >= 0 && log.matches(lastIndex, lastTerm)',
     bug: 'a late snapshot removes entries that were committed since (NuRaft 407)',
   },
   {
     name: 'snapshot-acknowledged-before-save',
-    file: 'packages/kontiki/src/raft/install-snapshot.ts',
+    file: 'packages/kontiki/src/consensus/raft/install-snapshot.ts',
     replace:
       '  const { bytesStored } = stored\n' + '  sendAfterSave(raft, installSnapshotResponse(',
     by: '  const { bytesStored } = stored\n' + '  raft.outbox.send.push(installSnapshotResponse(',
@@ -29,7 +29,7 @@ export const mutantsOfSnapshots = [
   },
   {
     name: 'snapshot-acknowledged-by-first-chunk',
-    file: 'packages/kontiki/src/raft/install-snapshot.ts',
+    file: 'packages/kontiki/src/consensus/raft/install-snapshot.ts',
     replace:
       '  const matchIndex = logCovers(raft, snapshot) ? snapshot.lastIndex : 0\n' +
       '  if (matchIndex > 0)',
@@ -38,14 +38,14 @@ export const mutantsOfSnapshots = [
   },
   {
     name: 'snapshot-not-saved',
-    file: 'packages/kontiki/src/raft/outbox.ts',
+    file: 'packages/kontiki/src/consensus/raft/outbox.ts',
     replace: '    snapshot: outbox.replacedBy,',
     by: '    snapshot: null,',
     bug: 'a snapshot replaces the log in memory but not on disk',
   },
   {
     name: 'snapshot-published-without-sync',
-    file: 'packages/kontiki/src/storage/snapshot-writer.ts',
+    file: 'packages/kontiki/src/consensus/storage/snapshot-writer.ts',
     replace:
       '    this.#file.sync((failure) => {\n      this.#owner.ended()\n      this.#finishCall(',
     by:
@@ -55,7 +55,7 @@ export const mutantsOfSnapshots = [
   },
   {
     name: 'snapshot-later-than-its-label',
-    file: 'packages/kontiki/src/replica/replica.ts',
+    file: 'packages/kontiki/src/consensus/replica/replica.ts',
     replace: '        take: () => this.#machine.snapshot(this.#digests?.origin ?? this.id),',
     by:
       '        take: () => {\n          const machine = this.#machine\n' +
@@ -66,14 +66,14 @@ export const mutantsOfSnapshots = [
   },
   {
     name: 'snapshot-without-sessions',
-    file: 'packages/kontiki/src/state-machine/session-machine.ts',
+    file: 'packages/kontiki/src/consensus/state-machine/session-machine.ts',
     replace: '    this.#sessions = sessions\n',
     by: '    this.#sessions = sessions.size > 0 ? new SessionTable() : sessions\n',
     bug: 'sessions are missing in a snapshot, so repeats are executed again (LogCabin 445f383)',
   },
   {
     name: 'snapshot-with-an-older-configuration',
-    file: 'packages/kontiki/src/raft/snapshot.ts',
+    file: 'packages/kontiki/src/consensus/raft/snapshot.ts',
     replace: '    configuration: encodeConfiguration(configurations.asOf(lastApplied)),',
     by: '    configuration: encodeConfiguration(configurations.asOf(log.baseIndex)),',
     bug: 'a snapshot loses the configuration of the entries that it replaces (redisraft 44)',
@@ -81,7 +81,7 @@ export const mutantsOfSnapshots = [
   },
   {
     name: 'older-snapshot-takes-the-place-of-a-later',
-    file: 'packages/kontiki/src/storage/snapshot-files.ts',
+    file: 'packages/kontiki/src/consensus/storage/snapshot-files.ts',
     replace: '    const isLater = before === null || snapshot.lastIndex >= before.lastIndex\n',
     by: '    const isLater = before === null || snapshot.lastIndex !== before.lastIndex\n',
     bug: 'an older snapshot that is finished later replaces a newer one (etcd 18055)',
@@ -89,21 +89,21 @@ export const mutantsOfSnapshots = [
   },
   {
     name: 'log-trimmed-too-far-on-disk',
-    file: 'packages/kontiki/src/storage/segments.ts',
+    file: 'packages/kontiki/src/consensus/storage/segments.ts',
     replace: '    if (next.startIndex > this.#coveredIndex) return\n',
     by: '    if (next.startIndex > this.#coveredIndex + 3) return\n',
     bug: 'a segment is deleted although the snapshot does not cover its end (redisraft dfe4a3e)',
   },
   {
     name: 'cut-below-the-first-segment-refused',
-    file: 'packages/kontiki/src/storage/recovery.ts',
+    file: 'packages/kontiki/src/consensus/storage/recovery.ts',
     replace: '    if (from >= 1 && from <= state.baseIndex &&',
     by: '    if (from < 0 && from <= state.baseIndex &&',
     bug: 'a log that was truncated before its first segment cannot be read again (our own)',
   },
   {
     name: 'chunks-of-two-snapshots-mixed',
-    file: 'packages/kontiki/src/raft/snapshot.ts',
+    file: 'packages/kontiki/src/consensus/raft/snapshot.ts',
     replace:
       '    a.lastIndex === b.lastIndex &&\n' +
       '    a.lastTerm === b.lastTerm &&\n' +
@@ -118,17 +118,17 @@ export const mutantsOfSnapshots = [
     bug: 'a chunk is stored at a wrong offset, and the snapshot is used (LogCabin b883ea1)',
     edits: [
       {
-        file: 'packages/kontiki/src/raft/install-snapshot.ts',
+        file: 'packages/kontiki/src/consensus/raft/install-snapshot.ts',
         replace: '  if (offset !== receiving.bytesStored) {\n',
         by: '  if (offset < 0) {\n',
       },
       {
-        file: 'packages/kontiki/src/replica/snapshot-chunks.ts',
+        file: 'packages/kontiki/src/consensus/replica/snapshot-chunks.ts',
         replace: '    if (writer.size !== offset || writer.checksumWith(data) !== checksum) {\n',
         by: '    if (checksum < 0) {\n',
       },
       {
-        file: 'packages/kontiki/src/replica/snapshot-chunks.ts',
+        file: 'packages/kontiki/src/consensus/replica/snapshot-chunks.ts',
         replace: '    if (writer.checksum !== snapshot.checksum) {\n',
         by: '    if (writer.size !== snapshot.size) {\n',
       },
@@ -136,7 +136,7 @@ export const mutantsOfSnapshots = [
   },
   {
     name: 'lost-chunk-waits-for-past-load',
-    file: 'packages/kontiki/src/raft/install-snapshot.ts',
+    file: 'packages/kontiki/src/consensus/raft/install-snapshot.ts',
     replace: 'retryTimeoutsMax * raft.configured.electionTimeoutMinMs',
     by: 'retryTimeoutsMax * raft.options.electionTimeoutMinMs',
     bug: 'after a load peak, a restarted follower waits up to a minute for its snapshot',
@@ -144,7 +144,7 @@ export const mutantsOfSnapshots = [
   },
   {
     name: 'lost-chunk-never-sent-again',
-    file: 'packages/kontiki/src/raft/install-snapshot.ts',
+    file: 'packages/kontiki/src/consensus/raft/install-snapshot.ts',
     replace: '    resendFrom(install, install.offset)\n    setRetryInterval',
     by: '    setRetryInterval',
     bug: 'a follower waits forever for a lost chunk (NuRaft 657)',
@@ -152,7 +152,7 @@ export const mutantsOfSnapshots = [
   },
   {
     name: 'restarted-receiver-not-believed',
-    file: 'packages/kontiki/src/raft/install-snapshot.ts',
+    file: 'packages/kontiki/src/consensus/raft/install-snapshot.ts',
     replace: '  resendFrom(install, bytesStored)\n',
     by: '  resendFrom(install, Math.max(install.offset, bytesStored))\n',
     bug: 'a restarted follower gets chunks from the middle forever (LogCabin 174)',
@@ -160,7 +160,7 @@ export const mutantsOfSnapshots = [
   },
   {
     name: 'tail-kept-behind-a-snapshot',
-    file: 'packages/kontiki/src/raft/log.ts',
+    file: 'packages/kontiki/src/consensus/raft/log.ts',
     replace:
       '    this.#entries = []\n    this.#baseIndex = baseIndex\n' +
       '    this.#baseTerm = baseTerm\n    this.#bytes',
@@ -172,7 +172,7 @@ export const mutantsOfSnapshots = [
   },
   {
     name: 'snapshot-replaces-a-log-that-agrees',
-    file: 'packages/kontiki/src/raft/install-snapshot.ts',
+    file: 'packages/kontiki/src/consensus/raft/install-snapshot.ts',
     replace: '  return lastIndex <= commitIndex || log.matches(lastIndex, lastTerm)',
     by: '  return lastIndex <= commitIndex || (lastTerm < 0 && log.matches(lastIndex, lastTerm))',
     bug: 'acknowledged entries are removed by a snapshot that matches them (Figure 5.3)',
@@ -180,7 +180,7 @@ export const mutantsOfSnapshots = [
   },
   {
     name: 'installed-configuration-ignored',
-    file: 'packages/kontiki/src/raft/install-snapshot.ts',
+    file: 'packages/kontiki/src/consensus/raft/install-snapshot.ts',
     replace: '  raft.configurations.installed(lastIndex, configurationOf(snapshot, newest))\n',
     by: '  raft.configurations.installed(lastIndex, newest)\n',
     bug: 'a server that joins by a snapshot does not get its configuration (openraft 1808)',
@@ -188,7 +188,7 @@ export const mutantsOfSnapshots = [
   },
   {
     name: 'snapshot-of-half-a-joint-configuration',
-    file: 'packages/kontiki/src/raft/snapshot.ts',
+    file: 'packages/kontiki/src/consensus/raft/snapshot.ts',
     replace: '    configuration: encodeConfiguration(configurations.asOf(lastApplied)),',
     by:
       '    configuration: encodeConfiguration({\n' +
@@ -203,12 +203,12 @@ export const mutantsOfSnapshots = [
     bug: 'entries are deleted that no snapshot covers (redisraft 5195c0c)',
     edits: [
       {
-        file: 'packages/kontiki/src/raft/snapshot.ts',
+        file: 'packages/kontiki/src/consensus/raft/snapshot.ts',
         replace: '  raft.trimTo = lastTrimmableIndex(raft.log, taken.lastIndex, raft.options)\n',
         by: '  raft.trimTo = lastTrimmableIndex(raft.log, raft.lastApplied, raft.options)\n',
       },
       {
-        file: 'packages/kontiki/src/raft/trimming.ts',
+        file: 'packages/kontiki/src/consensus/raft/trimming.ts',
         replace: 'assert(index <= (raft.snapshot?.lastIndex ?? 0), ',
         by: 'assert(index >= 0, ',
       },
@@ -217,7 +217,7 @@ export const mutantsOfSnapshots = [
   },
   {
     name: 'log-trimmed-while-a-snapshot-is-sent',
-    file: 'packages/kontiki/src/raft/trimming.ts',
+    file: 'packages/kontiki/src/consensus/raft/trimming.ts',
     replace: '    if (needed !== null && needed >= raft',
     by: '    if (needed !== null && needed < 0 && needed >= raft',
     bug: 'a slow follower needs one snapshot after another (openraft 1828)',
@@ -225,7 +225,7 @@ export const mutantsOfSnapshots = [
   },
   {
     name: 'log-dropped-behind-an-installed-snapshot',
-    file: 'packages/kontiki/src/raft/install-snapshot.ts',
+    file: 'packages/kontiki/src/consensus/raft/install-snapshot.ts',
     replace: '  peer.installedAt = raft.now\n',
     by: '',
     bug: 'a follower that has just restored a snapshot needs the next one at once (our own)',
@@ -233,7 +233,7 @@ export const mutantsOfSnapshots = [
   },
   {
     name: 'log-held-without-a-limit',
-    file: 'packages/kontiki/src/raft/trimming.ts',
+    file: 'packages/kontiki/src/consensus/raft/trimming.ts',
     replace: 'return logBytesOf(log) <= options.heldBytesMax',
     by: 'return logBytesOf(log) >= 0',
     bug: 'the log of a leader grows for as long as a follower takes to restore a snapshot',
@@ -241,7 +241,7 @@ export const mutantsOfSnapshots = [
   },
   {
     name: 'last-chunk-sent-once',
-    file: 'packages/kontiki/src/replica/snapshot-chunks.ts',
+    file: 'packages/kontiki/src/consensus/replica/snapshot-chunks.ts',
     replace: '      if (install == null) this',
     by: '      if (install == null || install.nextOffset === install.snapshot.size) this',
     bug: 'a follower that restores slowly gets one snapshot after another (our own)',
@@ -249,7 +249,7 @@ export const mutantsOfSnapshots = [
   },
   {
     name: 'slow-restore-taken-for-down',
-    file: 'packages/kontiki/src/raft/install-snapshot.ts',
+    file: 'packages/kontiki/src/consensus/raft/install-snapshot.ts',
     replace: '  if (isLate && !mayBeRestoring(raft, install)) {',
     by: '  if (isLate && install.heardAt >= 0) {',
     bug: 'a follower that restores for long never catches up while there are writes (our own)',
@@ -257,7 +257,7 @@ export const mutantsOfSnapshots = [
   },
   {
     name: 'chunk-answered-in-a-later-term',
-    file: 'packages/kontiki/src/raft/install-snapshot.ts',
+    file: 'packages/kontiki/src/consensus/raft/install-snapshot.ts',
     replace: ' || request.term !== raft.currentTerm) return\n',
     by: ') return\n',
     bug: 'an answer to a former leader is used by the current one',
@@ -265,7 +265,7 @@ export const mutantsOfSnapshots = [
   },
   {
     name: 'stored-and-not-held-believed',
-    file: 'packages/kontiki/src/raft/install-snapshot.ts',
+    file: 'packages/kontiki/src/consensus/raft/install-snapshot.ts',
     replace: '  return matchIndex === 0 ?',
     by: '  return matchIndex < 0 ?',
     bug: 'a peer can make the leader read beyond the end of a snapshot',
@@ -273,7 +273,7 @@ export const mutantsOfSnapshots = [
   },
   {
     name: 'log-without-a-window',
-    file: 'packages/kontiki/src/raft/snapshot.ts',
+    file: 'packages/kontiki/src/consensus/raft/snapshot.ts',
     replace: '  while (index >= log.tailIndex && lastIndex - index < trailingEntriesMax) {\n',
     by: '  while (index > log.baseIndex && trailingEntriesMax < 0) {\n',
     bug: 'a follower that lacks one entry gets the whole state',
@@ -281,38 +281,38 @@ export const mutantsOfSnapshots = [
   },
   {
     name: 'state-machine-left-behind',
-    file: 'packages/kontiki/src/replica/snapshots.ts',
+    file: 'packages/kontiki/src/consensus/replica/snapshots.ts',
     replace: 'source.restore({ [Symbol.iterator]: () => chunks }, snapshot) ?? []',
     by: '[]',
     bug: 'a snapshot is installed in the log but not in the state machine (etcd 13766)',
   },
   {
     name: 'closing-snapshot-of-any-machine',
-    file: 'packages/kontiki/src/replica/replica.ts',
+    file: 'packages/kontiki/src/consensus/replica/replica.ts',
     replace: 'this.#runner.hasStableSnapshots() && ',
     by: '',
     bug: 'a closing member writes a snapshot that the former program may not read',
-    tests: ['packages/kontiki/test/library/closing-snapshot.slow.test.ts'],
+    tests: ['packages/kontiki/test/api/closing-snapshot.slow.test.ts'],
   },
   {
     name: 'closing-snapshot-on-full-disk',
-    file: 'packages/kontiki/src/replica/replica.ts',
+    file: 'packages/kontiki/src/consensus/replica/replica.ts',
     replace: ' && !this.state.diskIsFull',
     by: '',
     bug: 'a closing member writes a snapshot to a full disk',
-    tests: ['packages/kontiki/test/library/closing-snapshot.slow.test.ts'],
+    tests: ['packages/kontiki/test/api/closing-snapshot.slow.test.ts'],
   },
   {
     name: 'closing-snapshot-without-limit',
-    file: 'packages/kontiki/src/host/closing.ts',
+    file: 'packages/kontiki/src/cluster/host/closing.ts',
     replace: ' && parts.clock.now() < deadline',
     by: '',
     bug: 'a member with a hung disk waits for its snapshot for ever',
-    tests: ['packages/kontiki/test/library/closing-snapshot.slow.test.ts'],
+    tests: ['packages/kontiki/test/api/closing-snapshot.slow.test.ts'],
   },
   {
     name: 'digest-not-in-snapshot',
-    file: 'packages/kontiki/src/state-machine/session-machine.ts',
+    file: 'packages/kontiki/src/consensus/state-machine/session-machine.ts',
     replace: '    this.#digest = header.digest\n',
     by: '',
     bug: 'a server that restores a snapshot has another digest than the others',
@@ -320,7 +320,7 @@ export const mutantsOfSnapshots = [
   },
   {
     name: 'snapshot-block-at-wrong-offset',
-    file: 'packages/kontiki/src/storage/snapshot-reader.ts',
+    file: 'packages/kontiki/src/consensus/storage/snapshot-reader.ts',
     replace: 'copyWithin(block * ',
     by: 'copyWithin((first + block) * ',
     bug: 'a snapshot that needs several reads is restored with checksums in its content',
@@ -328,7 +328,7 @@ export const mutantsOfSnapshots = [
   },
   {
     name: 'abandoned-snapshot-is-activated',
-    file: 'packages/kontiki/src/portable/journal.ts',
+    file: 'packages/kontiki/src/api/open-replica/journal.ts',
     replace: 'if (isAbandoned()) return',
     by: '',
     bug: 'the state refers to a snapshot whose parts were not written',
@@ -336,7 +336,7 @@ export const mutantsOfSnapshots = [
   },
   {
     name: 'snapshot-before-its-entries',
-    file: 'packages/kontiki/src/portable/journal-ports.ts',
+    file: 'packages/kontiki/src/api/open-replica/journal-ports.ts',
     replace: 'if (!isAbandoned && durableIndex() < lastIndex) return',
     by: '',
     bug: 'a snapshot is stored before its entries',
@@ -344,7 +344,7 @@ export const mutantsOfSnapshots = [
   },
   {
     name: 'snapshot-within-a-batch',
-    file: 'packages/kontiki/src/replica/replica.ts',
+    file: 'packages/kontiki/src/consensus/replica/replica.ts',
     replace: 'this.#isChanging || this.#isBehindCore ||',
     by: 'this.#isChanging ||',
     bug: "a snapshot has the index of a batch's last entry before that entry is applied",

@@ -1,15 +1,15 @@
 // Mutants of the store: revisions, transactions, watches and leases, and etcd's API on top of them.
 // list.mjs describes the fields. Most are mistakes of etcd or of other implementations of its API.
 
-const machine = 'packages/kontiki/src/store/store-machine.ts'
-const ranges = 'packages/kontiki/src/store/ranges.ts'
-const records = 'packages/kontiki/src/store/records.ts'
-const watch = 'packages/kontiki/src/store/watch.ts'
-const clock = 'packages/kontiki/src/store/lease-clock.ts'
+const machine = 'packages/kontiki/src/store/machine/store-machine.ts'
+const ranges = 'packages/kontiki/src/store/machine/ranges.ts'
+const records = 'packages/kontiki/src/store/machine/records.ts'
+const watch = 'packages/kontiki/src/store/machine/watch.ts'
+const clock = 'packages/kontiki/src/store/machine/lease-clock.ts'
 const watches = 'packages/server/src/etcd/services/watches.ts'
 const leases = 'packages/server/src/etcd/services/leases.ts'
 
-const tests = 'packages/kontiki/test/store/'
+const tests = 'packages/kontiki/test/store-machine/'
 const steps = [`${tests}steps.test.ts`]
 const model = ['packages/testing/test/linearizability/store-model.test.ts']
 const watchesOfEtcd = ['packages/server/test/etcd/watches.test.ts']
@@ -64,7 +64,7 @@ const revisions = [
   },
   {
     name: 'key-changed-twice',
-    file: 'packages/kontiki/src/store/requests.ts',
+    file: 'packages/kontiki/src/store/machine/requests.ts',
     replace: 'mayRepeatKeys(request) && writesOfOperation(request, request.isLax) === null',
     by: 'false',
     bug: 'a transaction may put a key twice, so that one revision has two values of it',
@@ -106,7 +106,7 @@ const revisions = [
   },
   {
     name: 'history-freed-under-a-reader',
-    file: 'packages/kontiki/src/store/key-space.ts',
+    file: 'packages/kontiki/src/store/machine/key-space.ts',
     replace: 'return this.#readersByRevision.keys().next().value ?? compactRevision',
     by: 'return compactRevision',
     bug: 'a compaction between two steps of a range removes keys from its answer',
@@ -218,7 +218,7 @@ const leasesOfStore = [
   },
   {
     name: 'lease-unknown-to-a-follower',
-    file: 'packages/kontiki/src/store/leader-clocks.ts',
+    file: 'packages/kontiki/src/store/machine/leader-clocks.ts',
     replace: "if (this.leases.term === null) return refusal('notLeader')",
     by: "if (this.leases.term === null) return refusal('leaseNotFound')",
     bug: 'a follower that is asked for a renewal answers that there is no such lease',
@@ -356,7 +356,7 @@ const apiOfEtcd = [
 export const mutantsOfTheStore = [...revisions, ...watchesOfStore, ...leasesOfStore, ...apiOfEtcd]
 
 const changeIterator = ['packages/kontiki/test/subscribers/change-iterator.test.ts']
-const storeApi = (name) => `packages/kontiki/src/store-api/${name}.ts`
+const storeApi = (name) => `packages/kontiki/src/store/open-store/${name}.ts`
 const ofPrograms = { programs: true }
 
 const withoutGuard = {
@@ -403,7 +403,7 @@ export const mutantsOfPrograms = [
       '        this.#askForIndex((isCurrent) => { ' +
       'this.#nextReadIndex = null; resolve(isCurrent) })',
     bug: 'a read joins a request for a read index that has already left, and misses a write',
-    tests: ['packages/kontiki/test/store-api/local-reads.test.ts'],
+    tests: ['packages/kontiki/test/store/local-reads.test.ts'],
   },
   {
     name: 'list-waits-for-one-name',
@@ -431,7 +431,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'increment-counts-twice',
-    file: 'packages/kontiki/src/store/counters.ts',
+    file: 'packages/kontiki/src/store/machine/counters.ts',
     replace: 'Number(text) + by',
     by: 'Number(text) + 2 * by',
     bug: '`increment` adds its number twice',
@@ -439,7 +439,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'key-expires-early',
-    file: 'packages/kontiki/src/store/store-machine.ts',
+    file: 'packages/kontiki/src/store/machine/store-machine.ts',
     replace: 'this.#commandTimestampMs + ttlMs',
     by: 'this.#commandTimestampMs + Math.ceil(ttlMs / 2)',
     bug: 'a key ends after half of its time to live',
@@ -447,7 +447,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'read-finds-expired-key',
-    file: 'packages/kontiki/src/store/expiry-clock.ts',
+    file: 'packages/kontiki/src/store/machine/expiry-clock.ts',
     replace: '!rangesReadBy(query).some(isOverdue)',
     by: 'true',
     bug: 'a read finds a key after its time, until the next sweep',
@@ -455,7 +455,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'migration-tried-on-an-earlier-state',
-    file: 'packages/kontiki/src/host/activation.ts',
+    file: 'packages/kontiki/src/cluster/host/activation.ts',
     replace: '!(writes || isFirstUse)',
     by: '!isFirstUse',
     bug: 'commands come between the trial of a migration and its entry: all members stop',
@@ -463,7 +463,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'migration-tried-only-by-the-leader',
-    file: 'packages/kontiki/src/host/activation.ts',
+    file: 'packages/kontiki/src/cluster/host/activation.ts',
     replace: 'if (failed !== undefined || isEarly) activation',
     by: 'if (isEarly) activation',
     bug: 'a leader with a corrected migration stops the members that have the wrong one',
@@ -471,7 +471,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'shared-object-copied',
-    file: 'packages/kontiki/src/machines/state-tree.ts',
+    file: 'packages/kontiki/src/api/machines/state-tree.ts',
     replace: '    this.#seenObjects.add(value)\n',
     by: '',
     bug: 'an object in two Maps is restored as two objects: servers differ after a snapshot',
@@ -487,11 +487,11 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'watch-loses-its-place',
-    file: 'packages/kontiki/src/store/changes-query.ts',
+    file: 'packages/kontiki/src/store/machine/changes-query.ts',
     replace: 'return this.#result(changes, this.#from)',
     by: 'return this.#result(changes, { ...this.#from, skip: 0 })',
     bug: 'a server that is behind makes a remote watch repeat the first changes of a revision',
-    tests: ['packages/kontiki/test/store/watch.test.ts'],
+    tests: ['packages/kontiki/test/store-machine/watch.test.ts'],
   },
   {
     name: 'interval-dropped-in-silence',
@@ -500,7 +500,7 @@ export const mutantsOfPrograms = [
       { file: storeApi('tasks/every'), replace: "error.outcome !== 'notApplied'", by: 'false' },
     ],
     bug: 'an interval is recorded, the answer is lost, and there is neither a run nor an error',
-    tests: ['packages/testing/test/tasks/attempts.test.ts'],
+    tests: ['packages/kontiki/test/tasks/attempts.test.ts'],
   },
   {
     name: 'interval-runs-twice',
@@ -508,7 +508,7 @@ export const mutantsOfPrograms = [
     replace: 'const now = this.#connection.runtime.wallClock()',
     by: 'const now = this.#lastTriedSlotMs',
     bug: 'after a long wait, a later record is taken for a wrong clock: an interval runs twice',
-    tests: ['packages/testing/test/tasks/attempts.test.ts'],
+    tests: ['packages/kontiki/test/tasks/attempts.test.ts'],
   },
   {
     name: 'close-keeps-leases',
@@ -532,7 +532,7 @@ export const mutantsOfPrograms = [
     replace: 'concatBytes([last.key, Uint8Array.of(0)])',
     by: 'concatBytes([last.key, Uint8Array.of(0xff)])',
     bug: 'after a page that ends with user/1, entries leaves out user/10',
-    tests: ['packages/kontiki/test/store-api/pages.test.ts'],
+    tests: ['packages/kontiki/test/store/pages.test.ts'],
   },
   {
     name: 'writes-taken-for-a-restore',
@@ -540,7 +540,7 @@ export const mutantsOfPrograms = [
     replace: 'revisions > 200 * Math.max(elapsedMs, 1000)',
     by: 'revisions >= 3',
     bug: 'a few ordinary writes cost the waiter for a lock its place in the queue',
-    tests: ['packages/kontiki/test/store-api/lock-queue.test.ts'],
+    tests: ['packages/kontiki/test/store/lock-queue.test.ts'],
   },
   {
     name: 'batch-answers-another-transaction',
@@ -572,7 +572,7 @@ export const mutantsOfPrograms = [
     replace: 'when([hasValue(running, claim)], [remove',
     by: 'when([], [remove',
     bug: 'the changes of a cancelled job commit',
-    tests: ['packages/testing/test/queues/calls.test.ts'],
+    tests: ['packages/kontiki/test/queues/calls.test.ts'],
   },
   {
     name: 'queue-ignores-the-lease',
@@ -580,7 +580,7 @@ export const mutantsOfPrograms = [
     replace: '[present(this.#workerKey)]',
     by: '[]',
     bug: 'a worker that was paused beyond its ttl commits its job',
-    tests: ['packages/testing/test/queues/workers.slow.test.ts'],
+    tests: ['packages/kontiki/test/queues/workers.slow.test.ts'],
   },
   {
     name: 'queue-claims-without-a-condition',
@@ -588,7 +588,7 @@ export const mutantsOfPrograms = [
     replace: 'writtenAt(waiting, candidate.revision)',
     by: 'absent(keys.paused)',
     bug: 'two workers start the same job',
-    tests: ['packages/testing/test/queues/faults.slow.test.ts'],
+    tests: ['packages/kontiki/test/queues/faults.slow.test.ts'],
   },
   {
     name: 'queue-forgets-a-repeated-claim',
@@ -596,7 +596,7 @@ export const mutantsOfPrograms = [
     replace: 'wasSent ||= isRepeated',
     by: '',
     bug: 'a job whose claim has lost its answer stays running for ever',
-    tests: ['packages/testing/test/queues/faults.slow.test.ts'],
+    tests: ['packages/kontiki/test/queues/faults.slow.test.ts'],
   },
   {
     name: 'queue-trusts-an-early-return',
@@ -604,7 +604,7 @@ export const mutantsOfPrograms = [
     replace: 'this.#handlerChecksAbort && this.#interruption',
     by: 'false',
     bug: 'a job whose handler returns early at a shutdown counts as done',
-    tests: ['packages/testing/test/queues/workers.slow.test.ts'],
+    tests: ['packages/kontiki/test/queues/workers.slow.test.ts'],
   },
   {
     name: 'queue-forgets-done-ids',
@@ -612,7 +612,7 @@ export const mutantsOfPrograms = [
     replace: "else conditions.push(absent(keys.of('done', id)))",
     by: '',
     bug: 'a repeated add runs a finished job again',
-    tests: ['packages/testing/test/queues/workers.slow.test.ts'],
+    tests: ['packages/kontiki/test/queues/workers.slow.test.ts'],
   },
   {
     name: 'queue-fills-the-store',
@@ -620,7 +620,7 @@ export const mutantsOfPrograms = [
     replace: 'const quotaShareMax = quotaShares.jobs',
     by: 'const quotaShareMax = 1',
     bug: 'jobs fill the store, and no worker can start',
-    tests: ['packages/testing/test/queues/space.slow.test.ts'],
+    tests: ['packages/kontiki/test/queues/space.slow.test.ts'],
   },
   {
     name: 'queue-starts-a-job-early',
@@ -644,7 +644,7 @@ export const mutantsOfPrograms = [
     replace: 'if (hasEnded(claim.value))',
     by: 'if (false)',
     bug: 'after a restore, a job stays running until its old worker stops',
-    tests: ['packages/testing/test/queues/workers.slow.test.ts'],
+    tests: ['packages/kontiki/test/queues/workers.slow.test.ts'],
   },
   {
     name: 'queue-reads-one-page',

@@ -1,6 +1,6 @@
 // Mutants of TLS. list.mjs describes the fields. The simulator has no TLS, so tests catch them.
 
-const file = 'packages/kontiki/src/transport/tls.ts'
+const file = 'packages/kontiki/src/cluster/transport/tls.ts'
 const tests = ['packages/server/test/service/tls.test.ts']
 const testsOfFlags = ['packages/server/test/etcd-program/tls.slow.test.ts']
 

@@ -1,6 +1,6 @@
 /** Runs other programs, with their output in a log. */
 import { appendFileSync } from 'node:fs'
-import { Program, type ProgramOptions } from '@kontiki/testing/internal/process'
+import { Program, type ProgramOptions } from '@kontiki/testing/internal/process/index.js'
 
 export interface CommandOptions extends ProgramOptions {
   readonly logFile?: string

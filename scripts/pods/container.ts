@@ -1,7 +1,7 @@
 /** Stands in for the container runtime: runs an image in namespaces of its own. */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import type { Program } from '@kontiki/testing/internal/process'
+import type { Program } from '@kontiki/testing/internal/process/index.js'
 import { quote, shell, start } from './commands.ts'
 import { expand, type Variables, variablesOf } from './environment.ts'
 import type { Folders } from './folders.ts'

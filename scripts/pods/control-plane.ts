@@ -2,7 +2,7 @@
 import { randomUUID } from 'node:crypto'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { waitFor } from '@kontiki/testing/internal/process'
+import { waitFor } from '@kontiki/testing/internal/process/index.js'
 import { stringify } from 'yaml'
 import { call, proxyPort } from './api.ts'
 import { shell, start } from './commands.ts'

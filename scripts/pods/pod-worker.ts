@@ -1,7 +1,7 @@
 /** The life of one pod on its node: its containers, their restarts, its status and its deletion. */
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
-import { type Program, waitUntil } from '@kontiki/testing/internal/process'
+import { type Program, waitUntil } from '@kontiki/testing/internal/process/index.js'
 import { call } from './api.ts'
 import { log } from './commands.ts'
 import { type PodContext, startContainer, stopContainer } from './container.ts'

@@ -1,6 +1,6 @@
 /** Runs the HTTP probes of a container, with the periods and thresholds of its manifest. */
 import { setTimeout as delay } from 'node:timers/promises'
-import type { Program } from '@kontiki/testing/internal/process'
+import type { Program } from '@kontiki/testing/internal/process/index.js'
 import type { ContainerSpec, Probe } from './objects.ts'
 
 export interface ProbeTarget {

@@ -1,9 +1,12 @@
 /** Generates docs/reference/settings.md from the types of the settings and their doc comments. */
 import type ts from 'typescript'
-import { defaultClientOptions } from '../../packages/kontiki/src/client/options.ts'
-import { raftDefaults } from '../../packages/kontiki/src/library/options.ts'
-import { raftOptions } from '../../packages/kontiki/src/raft/index.ts'
-import { serviceOptions, snapshotOptions } from '../../packages/kontiki/src/replica/index.ts'
+import { raftDefaults } from '../../packages/kontiki/src/api/calls/index.ts'
+import { defaultClientOptions } from '../../packages/kontiki/src/consensus/client/options.ts'
+import { raftOptions } from '../../packages/kontiki/src/consensus/raft/index.ts'
+import {
+  serviceOptions,
+  snapshotOptions,
+} from '../../packages/kontiki/src/consensus/replica/index.ts'
 import { callsOf, compareCalls } from './calls.ts'
 import { meaningOf, shortened } from './explained.ts'
 import { anchor, code, page, table, withFirst } from './markdown.ts'

@@ -1,7 +1,7 @@
 /** `npm run runtimes`: the same short checks of the packed files, on each runtime. */
 import * as fs from 'node:fs'
 import { join } from 'node:path'
-import { type Ended, freePorts, Program } from '@kontiki/testing/internal/process'
+import { type Ended, freePorts, Program } from '@kontiki/testing/internal/process/index.js'
 import type { CheckName } from './checks.ts'
 import { addDriver, npm, type Runtime, root, runtimes, temporaryFolder } from './runtimes.ts'
 

@@ -3,7 +3,7 @@
  * slow tests of `raftserver`, on Node for Windows. Arguments go to Vitest.
  */
 import { join } from 'node:path'
-import { Program } from '@kontiki/testing/internal/process'
+import { Program } from '@kontiki/testing/internal/process/index.js'
 import { root, temporaryFolder, tool, wine } from './runtimes.ts'
 
 const folder = temporaryFolder()

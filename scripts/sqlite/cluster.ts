@@ -4,8 +4,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { connectDatabase, type DatabaseClient } from '@kontiki/sqlite'
-import { freePorts, type Program, StoreProcesses } from '@kontiki/testing/internal/process'
-import { LinkProxy, Network } from '@kontiki/testing/internal/torture'
+import { freePorts, type Program, StoreProcesses } from '@kontiki/testing/internal/process/index.js'
+import { LinkProxy, Network } from '@kontiki/testing/internal/torture/index.js'
 import { type Admin, openAdmin, openClient, type ServerStatus } from 'kontiki'
 
 /** The program of each member. It calls `givenSettings`, and reports on standard error. */

@@ -1,7 +1,7 @@
 /** Bank transfers with the `transaction()` of Drizzle in three instances, also under faults. */
 import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { waitFor } from '@kontiki/testing/internal/process'
+import { waitFor } from '@kontiki/testing/internal/process/index.js'
 import { Random } from 'kontiki/internal/base/random.js'
 import { check, faults, type Outcomes, settings, summary } from './bank.ts'
 import { Cluster } from './cluster.ts'

@@ -3,7 +3,7 @@
 import { connect, createServer } from 'node:net'
 import { join } from 'node:path'
 import { connectStore, openAdmin, openStore } from 'kontiki'
-import { tlsFilesIn } from 'kontiki/internal/library'
+import { tlsFilesIn } from 'kontiki/internal/api/settings/index.js'
 import { writeCertificates } from '../../packages/server/dist/certificates/authority.js'
 import { attackerHost, etcdPort, get, hosts, ip, port, put, secret } from './network.mjs'
 

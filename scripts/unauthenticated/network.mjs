@@ -4,7 +4,7 @@ import { once } from 'node:events'
 import http from 'node:http'
 import https from 'node:https'
 import { json } from 'node:stream/consumers'
-import { credentialsOf } from 'kontiki/internal/library'
+import { credentialsOf } from 'kontiki/internal/api/settings/index.js'
 
 export const hosts = { a: '10.0.0.1', b: '10.0.0.2', c: '10.0.0.3' }
 export const attackerHost = '10.0.0.66'

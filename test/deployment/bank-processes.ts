@@ -4,14 +4,14 @@ import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { expect, onTestFinished } from 'vitest'
 import { crc32 } from '../../packages/kontiki/src/base/crc32.ts'
+import { decodeRecords } from '../../packages/kontiki/src/consensus/replica/index.ts'
+import { readReplayRecords } from '../../packages/kontiki/src/consensus/storage/index.ts'
 import {
   connectStore,
   defineMachine,
   openAdmin,
   openClient,
 } from '../../packages/kontiki/src/index.ts'
-import { decodeRecords } from '../../packages/kontiki/src/replica/index.ts'
-import { readReplayRecords } from '../../packages/kontiki/src/storage/index.ts'
 import { linkedProject } from '../documents/pages.ts'
 import { Program } from '../harness/running.ts'
 import { freePorts, waitFor } from '../harness/waiting.ts'

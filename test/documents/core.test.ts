@@ -1,12 +1,12 @@
 /** The reference of the core names each input, effect, answer and notice, and its defaults. */
 import { defaultOptions } from 'kontiki/raft'
 import { expect, test } from 'vitest'
-import { raftDefaults } from '../../packages/kontiki/src/library/options.ts'
-import { raftOptions } from '../../packages/kontiki/src/raft/index.ts'
+import { raftDefaults } from '../../packages/kontiki/src/api/calls/index.ts'
+import { raftOptions } from '../../packages/kontiki/src/consensus/raft/index.ts'
 import { readText } from '../tidy/tree.ts'
 
 const page = readText('docs/reference/core.md')
-const source = (name: string) => readText(`packages/kontiki/src/raft/${name}.ts`)
+const source = (name: string) => readText(`packages/kontiki/src/consensus/raft/${name}.ts`)
 
 test('the page names each kind of input and effect', () => {
   const kinds = (source('input') + source('effects')).match(/(?<=readonly kind: ')\w+/g) ?? []

@@ -1,7 +1,7 @@
 /** Follows the error of `openStore`, and the manual's way from `openDatabase` and `openServer`. */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { freePorts, Program } from '@kontiki/testing/internal/process'
+import { freePorts, Program } from '@kontiki/testing/internal/process/index.js'
 import { expect, test } from 'vitest'
 import { provideDriver } from '../../scripts/sqlite/driver.ts'
 import { readText } from '../tidy/tree.ts'

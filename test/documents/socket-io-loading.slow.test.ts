@@ -13,7 +13,7 @@ async function outcomeInBundle(format: 'cjs' | 'esm', external: string[] = []): 
   onTestFinished(() => rmSync(cwd, { recursive: true, force: true }))
   const name = format === 'cjs' ? 'adapter.cjs' : 'adapter.mjs'
   await build({
-    input: join(root, 'packages/kontiki/dist/adapters/socket-io.js'),
+    input: join(root, 'packages/kontiki/dist/store/adapters/socket-io.js'),
     platform: 'node',
     external,
     output: { format, file: join(cwd, name), codeSplitting: false },

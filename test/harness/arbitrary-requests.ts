@@ -8,7 +8,7 @@ import {
   type Operation,
   type StoreCommand,
   type StoreQuery,
-} from 'kontiki/internal/store'
+} from 'kontiki/internal/store/machine/index.js'
 
 const byte = fc.constantFrom(0, 1, 97, 98, 255)
 /** Longer keys have many bytes in common, which the index makes use of. */

@@ -10,8 +10,8 @@ export const kontiki = (await import(
   library
 )) as typeof import('../../packages/kontiki/src/index.ts')
 export const storeApi = (await import(
-  new URL('../../packages/kontiki/dist/store-api/index.js', import.meta.url).href
-)) as typeof import('../../packages/kontiki/src/store-api/index.ts')
+  new URL('../../packages/kontiki/dist/store/open-store/index.js', import.meta.url).href
+)) as typeof import('../../packages/kontiki/src/store/open-store/index.ts')
 
 /** A concurrent test passes the `onTestFinished` of its context to the functions of this file. */
 export type AtEnd = typeof onTestFinished

@@ -1,5 +1,10 @@
 /** Log entries with configurations. */
-import { type Entry, encodeConfiguration, entry, makeConfiguration } from 'kontiki/internal/raft'
+import {
+  type Entry,
+  encodeConfiguration,
+  entry,
+  makeConfiguration,
+} from 'kontiki/internal/consensus/raft/index.js'
 
 export function configurationEntry(
   index: number,

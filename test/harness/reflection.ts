@@ -5,8 +5,8 @@
  */
 import { readFileSync } from 'node:fs'
 import { utf8Decode } from 'kontiki/internal/base/bytes.js'
-import type { Entry, Message } from 'kontiki/internal/raft'
-import type { Decoded } from 'kontiki/internal/wire'
+import type { Entry, Message } from 'kontiki/internal/consensus/raft/index.js'
+import type { Decoded } from 'kontiki/internal/consensus/wire/index.js'
 import protobuf from 'protobufjs'
 
 /** A message as its fields, without those that are zero or empty. */

@@ -7,7 +7,7 @@ import { existsSync, mkdtempSync, readdirSync, readFileSync, realpathSync, rmSyn
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { type Ended, killPrograms, Program } from '@kontiki/testing/internal/process'
+import { type Ended, killPrograms, Program } from '@kontiki/testing/internal/process/index.js'
 import { waitFor } from './waiting.ts'
 
 export { type Ended, Program }

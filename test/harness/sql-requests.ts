@@ -1,5 +1,5 @@
 /** Requests to a server's port for libSQL's clients. */
-import type { Program } from '@kontiki/testing/internal/process'
+import type { Program } from '@kontiki/testing/internal/process/index.js'
 
 export const token = '5d0b7e39c1a84f62b9e07c3d48a1f6e2'
 

@@ -10,7 +10,7 @@ import {
   type StoreCommand,
   type StoreMachine,
   type StoreResult,
-} from 'kontiki/internal/store'
+} from 'kontiki/internal/store/machine/index.js'
 
 export const text = (bytes: Uint8Array): string => utf8Decode(bytes) as string
 export const key = (name: string): KeyRange => ({ kind: 'key', key: utf8Encode(name) })

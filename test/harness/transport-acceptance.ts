@@ -2,7 +2,7 @@
  * The requirements for every Transport. A transport may lose messages, so the tests send them until
  * they arrive, and check only what arrives.
  */
-import type { Source, Transport } from 'kontiki/internal/ports'
+import type { Source, Transport } from 'kontiki/internal/consensus/ports/index.js'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { until } from './waiting.ts'
 

@@ -1,7 +1,7 @@
 /** What tests need to wait for other processes, and the ports for them. */
-import { waitFor } from '@kontiki/testing/internal/process'
+import { waitFor } from '@kontiki/testing/internal/process/index.js'
 
-export { freePorts, waitFor } from '@kontiki/testing/internal/process'
+export { freePorts, waitFor } from '@kontiki/testing/internal/process/index.js'
 
 /** Checks the condition every millisecond. Rejects with `what` if it never holds. */
 export async function until(what: string, condition: () => boolean): Promise<void> {

@@ -1,8 +1,10 @@
 /** When a cluster activates Kontiki's own features: if it is new, and during an upgrade. */
 import * as sqlite from '@kontiki/sqlite'
 import * as kontiki from 'kontiki'
-import { type AccessChange, keysWithPrefix } from 'kontiki/internal/store'
-import { hashPassword, StoreClient, whenActive } from 'kontiki/internal/store-api'
+import { hashPassword } from 'kontiki/internal/store/access/index.js'
+import { whenActive } from 'kontiki/internal/store/connection/index.js'
+import { type AccessChange, keysWithPrefix } from 'kontiki/internal/store/machine/index.js'
+import { StoreClient } from 'kontiki/internal/store/open-store/index.js'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { provideDriver } from '../../scripts/sqlite/driver.ts'
 import { waitFor } from '../harness/waiting.ts'

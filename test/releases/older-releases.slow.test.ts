@@ -5,7 +5,7 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { gunzipSync } from 'node:zlib'
-import { StoreProcesses } from '@kontiki/testing/internal/process'
+import { StoreProcesses } from '@kontiki/testing/internal/process/index.js'
 import { connectStore, openAdmin, openStore } from 'kontiki'
 import { lastRelease, releaseVersion, whyReleaseIsTooOld } from 'kontiki/internal/base/versions.js'
 import { expect, onTestFinished, test } from 'vitest'

@@ -11,7 +11,7 @@ import { createRequire } from 'node:module'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { gzipSync } from 'node:zlib'
-import { freePorts } from '@kontiki/testing/internal/process'
+import { freePorts } from '@kontiki/testing/internal/process/index.js'
 import { type Kontiki, type Place, type Program, programs, type Recording } from './programs.ts'
 
 const [project = '', file = ''] = process.argv.slice(2)

@@ -6,7 +6,7 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { kontikiPath } from '@kontiki/server/internal/cli/errors.js'
-import { StoreProcesses } from '@kontiki/testing/internal/process'
+import { StoreProcesses } from '@kontiki/testing/internal/process/index.js'
 import { connectStore, openAdmin, openClient } from 'kontiki'
 import { releaseVersion } from 'kontiki/internal/base/versions.js'
 import { expect, onTestFinished, test } from 'vitest'

@@ -26,7 +26,7 @@ function buildWith(file: string, change: (code: string) => string) {
 }
 
 test('a renamed variable fails the build, which names only the pattern that needs it', () => {
-  const build = buildWith('packages/kontiki/compiled/store-api/open-store.js', (code) => {
+  const build = buildWith('packages/kontiki/compiled/store/open-store/open-store.js', (code) => {
     return code.replaceAll('moduleUrl', 'extensionUrl')
   })
   expect(build.stderr).toMatch(/match nothing:\n.*moduleUrl.* \(CommonJS\)\nAdapt/)

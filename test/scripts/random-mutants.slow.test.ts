@@ -2,7 +2,7 @@
 import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { lockDirectory } from 'kontiki/internal/disk'
+import { lockDirectory } from 'kontiki/internal/cluster/disk/index.js'
 import { expect, onTestFinished, test } from 'vitest'
 import { runNode } from '../harness/running.ts'
 

@@ -51,10 +51,10 @@ describe('the sample', () => {
   })
 
   test.each([
-    'kontiki/src/storage/errors.ts',
-    'kontiki/src/store-api/connection/own-deletions.ts',
-    'kontiki/src/store-api/tasks/schedule.ts',
-    'kontiki/src/store/transactions.ts',
+    'kontiki/src/consensus/storage/errors.ts',
+    'kontiki/src/store/connection/own-deletions.ts',
+    'kontiki/src/store/tasks/schedule.ts',
+    'kontiki/src/store/machine/transactions.ts',
     'server/src/etcd/services/key-values.ts',
     'sqlite/src/adapters/drizzle/transactions.ts',
     'sqlite/src/client/recorded-statement.ts',

@@ -2,10 +2,9 @@
  * The source folders of all packages. A package's tsconfig.pure.json lists the folders that do not
  * use Node; some of these are also synchronous.
  */
-import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import ts from 'typescript'
-import { exists, readText, root } from './tree.ts'
+import { exists, readText } from './tree.ts'
 
 interface Entry {
   readonly 'kontiki-source'?: string
@@ -36,9 +35,7 @@ export function packageFile(folder: string): PackageFile {
 export const packages: readonly string[] = packageFile('.').workspaces ?? []
 
 /** Only compute: no platform, no clock, no randomness, nothing asynchronous. */
-const synchronous = new Set([
-  ...['base', 'raft', 'alpo', 'state-machine', 'store', 'wire', 'linearizability'],
-])
+const synchronous = /\/(base|raft|alpo|state-machine|store\/machine|wire|linearizability)$/
 
 export type FolderKind = 'synchronous' | 'platform-free' | 'node'
 
@@ -49,15 +46,17 @@ function pureFolders(of: string): string[] {
   return (config as { include: string[] }).include.map((folder) => `${of}/${folder}`)
 }
 
-const pure = new Set(packages.flatMap(pureFolders))
+const pure = packages.flatMap(pureFolders)
 
 export function kindOf(folder: string): FolderKind {
-  if (!pure.has(folder)) return 'node'
-  return synchronous.has(folder.split('/').at(-1) ?? '') ? 'synchronous' : 'platform-free'
+  if (!pure.some((one) => `${folder}/`.startsWith(`${one}/`))) return 'node'
+  return synchronous.test(folder) ? 'synchronous' : 'platform-free'
 }
 
-/** The source folder of a file: `packages/kontiki/src/raft`, or `course/src` for a file in it. */
+/** The source folder of a file, such as `packages/kontiki/src/consensus/raft` or `course/src`. */
 export function folderOf(path: string): string {
+  const inPart = /^packages\/kontiki\/src\/(?!base\/)[^/]+\/[^/]+(?=\/)/.exec(path)
+  if (inPart !== null) return inPart[0]
   return /^.*?\/src(\/[^/]+(?=\/))?/.exec(path)?.[0] ?? path
 }
 
@@ -66,10 +65,10 @@ export function packageOf(path: string): string | null {
   return packages.find((folder) => path.startsWith(`${folder}/`)) ?? null
 }
 
-/** All source folders that contain files or folders. */
-export function sourceFolders(): string[] {
-  return packages.flatMap((folder) => {
-    const items = readdirSync(join(root, folder, 'src'), { withFileTypes: true })
-    return items.filter((item) => item.isDirectory()).map((item) => `${folder}/src/${item.name}`)
-  })
+/** The parts of the library, from the lowest to the highest. */
+export const parts: readonly string[] = ['base', 'consensus', 'cluster', 'api', 'store']
+
+/** The part of a file of the library. Null for its entries, and for other packages. */
+export function partOf(path: string): string | null {
+  return /^packages\/kontiki\/src\/([^/]+)\//.exec(path)?.[1] ?? null
 }

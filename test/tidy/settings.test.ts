@@ -5,8 +5,8 @@ import { filesBelow, readText } from './tree.ts'
 const source = 'packages/kontiki/src'
 
 test('the library reads each setting of the table', () => {
-  const names = readText(`${source}/settings/table.ts`).match(/\w+(?=: \{ of: )/g) ?? []
-  const code = ['library', 'store-api']
+  const names = readText(`${source}/api/settings/table.ts`).match(/\w+(?=: \{ of: )/g) ?? []
+  const code = ['api/open-server', 'api/open-client', 'api/sharing', 'store/open-store']
     .flatMap((folder) => filesBelow(`${source}/${folder}`))
     .map(readText)
     .join('\n')

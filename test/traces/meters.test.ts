@@ -1,6 +1,9 @@
 /** What a meter that a program has written itself receives. */
 import { expect, test, vi } from 'vitest'
-import { createDurations, OperationReporter } from '../../packages/kontiki/src/library/telemetry.ts'
+import {
+  createDurations,
+  OperationReporter,
+} from '../../packages/kontiki/src/api/runtime/telemetry.ts'
 
 /** Returns a meter that accepts each name only once, like prom-client. */
 function strictMeter() {

@@ -15,8 +15,8 @@ import {
   LeaderCompleteness,
   StateMachineSafety,
   VoteLedger,
-} from '@kontiki/testing/internal/sim/portable'
-import type { Entry, ServerId } from 'kontiki/internal/raft'
+} from '@kontiki/testing/internal/sim/portable.js'
+import type { Entry, ServerId } from 'kontiki/internal/consensus/raft/index.js'
 import type { AlpoState, Message } from '../alpo/index.ts'
 
 /** The checkers' view of a server. */

@@ -3,7 +3,7 @@
  * is written to the transcript and the scenario continues, so that it can show the consequences. A
  * violation that no `expect` names fails the scenario at its end.
  */
-import type { Breach, InvariantError } from '@kontiki/testing/internal/sim/portable'
+import type { Breach, InvariantError } from '@kontiki/testing/internal/sim/portable.js'
 import {
   type Actions,
   addProtocol,
@@ -21,11 +21,11 @@ import {
   setupOf,
   type Tasks,
   unobserved,
-} from '@kontiki/testing/internal/sim/portable'
+} from '@kontiki/testing/internal/sim/portable.js'
 import { assert } from 'kontiki/internal/base/assert.js'
 import { utf8Encode } from 'kontiki/internal/base/bytes.js'
 import type { Random } from 'kontiki/internal/base/random.js'
-import type { Entry, Milliseconds, ServerId } from 'kontiki/internal/raft'
+import type { Entry, Milliseconds, ServerId } from 'kontiki/internal/consensus/raft/index.js'
 import {
   type AlpoOptions,
   type AlpoState,

@@ -4,9 +4,9 @@
  * must elect a leader that commits a new entry. If they do not, the report explains it from the
  * logs.
  */
-import { among } from '@kontiki/testing/internal/sim/portable'
+import { among } from '@kontiki/testing/internal/sim/portable.js'
 import type { Random } from 'kontiki/internal/base/random.js'
-import type { Milliseconds, ServerId } from 'kontiki/internal/raft'
+import type { Milliseconds, ServerId } from 'kontiki/internal/consensus/raft/index.js'
 import { type AlpoState, isCompleteEnough } from '../alpo/index.ts'
 import type { AlpoView } from './checkers.ts'
 import type { AlpoMachine, AlpoWorld } from './world.ts'

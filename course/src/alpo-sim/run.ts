@@ -4,7 +4,7 @@
  * ways in which ALPO fails.
  */
 
-import type { Breach, FaultKind, RunOptions } from '@kontiki/testing/internal/sim'
+import type { Breach, FaultKind, RunOptions } from '@kontiki/testing/internal/sim/index.js'
 import {
   drawOptions,
   faultNamed,
@@ -13,9 +13,9 @@ import {
   replayCommand,
   traceHeading,
   traceLine,
-} from '@kontiki/testing/internal/sim'
+} from '@kontiki/testing/internal/sim/index.js'
 import type { Random } from 'kontiki/internal/base/random.js'
-import type { Milliseconds } from 'kontiki/internal/raft'
+import type { Milliseconds } from 'kontiki/internal/consensus/raft/index.js'
 import { isStuck, runLiveness, statesOf } from './liveness.ts'
 import { AlpoWorld, TracedMessage } from './world.ts'
 

@@ -5,8 +5,8 @@
  * a log. Time, network and the duration of a save are up to the subclass.
  */
 import type { Random } from 'kontiki/internal/base/random.js'
-import type { Clock } from 'kontiki/internal/ports'
-import type { Entry, ServerId } from 'kontiki/internal/raft'
+import type { Clock } from 'kontiki/internal/consensus/ports/index.js'
+import type { Entry, ServerId } from 'kontiki/internal/consensus/raft/index.js'
 import {
   Alpo,
   type AlpoOptions,

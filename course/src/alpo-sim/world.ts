@@ -10,17 +10,17 @@ import type {
   FaultTarget,
   RunOptions,
   SimClock,
-} from '@kontiki/testing/internal/sim/portable'
+} from '@kontiki/testing/internal/sim/portable.js'
 import {
   ClusterProcess,
   SimNetwork,
   Simulation,
   Trace,
   traceLine,
-} from '@kontiki/testing/internal/sim/portable'
+} from '@kontiki/testing/internal/sim/portable.js'
 import { utf8Encode } from 'kontiki/internal/base/bytes.js'
 import { Random } from 'kontiki/internal/base/random.js'
-import type { Entry, Milliseconds, ServerId } from 'kontiki/internal/raft'
+import type { Entry, Milliseconds, ServerId } from 'kontiki/internal/consensus/raft/index.js'
 import {
   describeMessage,
   describeNotice,

@@ -13,7 +13,7 @@ import {
   type Milliseconds,
   type ServerId,
   type Term,
-} from 'kontiki/internal/raft'
+} from 'kontiki/internal/consensus/raft/index.js'
 import { handleRequestVote, handleRequestVoteAnswer, startElection } from './election.ts'
 import { checkSenderTerm, handleRejection, isRequest, type Message } from './message.ts'
 import {

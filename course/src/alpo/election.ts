@@ -1,5 +1,5 @@
 /** Elections: requestVote, its answer, and the rule for granting a vote (A4, A5). */
-import type { LogIndex, Term } from 'kontiki/internal/raft'
+import type { LogIndex, Term } from 'kontiki/internal/consensus/raft/index.js'
 import {
   lastEntryOf,
   type RequestVote,

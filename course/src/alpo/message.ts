@@ -8,7 +8,7 @@
  */
 import { unreachable } from 'kontiki/internal/base/assert.js'
 import { utf8Decode } from 'kontiki/internal/base/bytes.js'
-import type { Entry, LogIndex, ServerId, Term } from 'kontiki/internal/raft'
+import type { Entry, LogIndex, ServerId, Term } from 'kontiki/internal/consensus/raft/index.js'
 import type { Notice } from './alpo.ts'
 import { type AlpoState, adoptTerm, passivate } from './state.ts'
 

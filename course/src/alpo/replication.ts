@@ -8,7 +8,7 @@
  * replay continues from there. Otherwise a server that once had another leader could never accept
  * entries again.
  */
-import type { Entry, LogIndex, ServerId, Term } from 'kontiki/internal/raft'
+import type { Entry, LogIndex, ServerId, Term } from 'kontiki/internal/consensus/raft/index.js'
 import {
   type AppendEntry,
   type AppendEntryAnswer,

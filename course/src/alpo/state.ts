@@ -12,7 +12,7 @@ import {
   majorityOf as majority,
   type ServerId,
   type Term,
-} from 'kontiki/internal/raft'
+} from 'kontiki/internal/consensus/raft/index.js'
 import { type AlpoOptions, alpoOptions, Outbox } from './alpo.ts'
 
 /**

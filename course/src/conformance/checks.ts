@@ -1,7 +1,7 @@
 /** The checks of the conformance test. Each one sends messages to a server and tests one rule. */
 
 import { sleep } from '@kontiki/server/internal/cli/signals.js'
-import type { AppendEntriesRequest } from 'kontiki/internal/raft'
+import type { AppendEntriesRequest } from 'kontiki/internal/consensus/raft/index.js'
 import type { Rule } from './rules.ts'
 import { commandsIn, type FakePeer, type LogLine, type Stage } from './stage.ts'
 

@@ -7,7 +7,7 @@ import { once } from 'node:events'
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { sleep } from '@kontiki/server/internal/cli/signals.js'
-import { freePorts, Program, waitUntil } from '@kontiki/testing/internal/process'
+import { freePorts, Program, waitUntil } from '@kontiki/testing/internal/process/index.js'
 import { utf8Decode, utf8Encode } from 'kontiki/internal/base/bytes.js'
 import { parseAddress } from 'kontiki/internal/base/server-address.js'
 import {
@@ -23,8 +23,12 @@ import {
   type RequestVoteResponse,
   requestVoteRequest,
   requestVoteResponse,
-} from 'kontiki/internal/raft'
-import { decodeDatagram, encodeCommand, encodeMessage } from 'kontiki/internal/wire'
+} from 'kontiki/internal/consensus/raft/index.js'
+import {
+  decodeDatagram,
+  encodeCommand,
+  encodeMessage,
+} from 'kontiki/internal/consensus/wire/index.js'
 import { fileNameFor } from '../server/index.ts'
 import type { Check } from './checks.ts'
 import { Blame, Inconclusive, type Rule } from './rules.ts'

@@ -5,9 +5,9 @@
 
 import { existsSync, readdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { isFree } from '@kontiki/testing/internal/process'
+import { isFree } from '@kontiki/testing/internal/process/index.js'
 import { type ServerAddress, ServerListError } from 'kontiki/internal/base/server-address.js'
-import { readTextFile } from 'kontiki/internal/disk'
+import { readTextFile } from 'kontiki/internal/cluster/disk/index.js'
 import {
   type ClusterEvents,
   type ClusterServer,

@@ -11,11 +11,11 @@ import {
 } from '@kontiki/server/internal/cli/output.js'
 import { Interrupted, interruption } from '@kontiki/server/internal/cli/signals.js'
 import { ClusterPage, diskView } from '@kontiki/server/internal/page/server.js'
-import { orAborted, Terminal, waitUntil } from '@kontiki/testing/internal/process'
+import { orAborted, Terminal, waitUntil } from '@kontiki/testing/internal/process/index.js'
 import { Command } from 'commander'
 import { unreachable } from 'kontiki/internal/base/assert.js'
 import { utf8Encode } from 'kontiki/internal/base/bytes.js'
-import { commandNameBytesMax, encodeCommand } from 'kontiki/internal/wire'
+import { commandNameBytesMax, encodeCommand } from 'kontiki/internal/consensus/wire/index.js'
 import {
   type ClusterServer,
   type RoleChange,

@@ -4,11 +4,11 @@
  * the new leader. As in the dissertation, the setup makes elections hard: the last heartbeat
  * reaches all servers at about the same time, and two of them lack an entry and cannot be elected.
  */
-import { oneWay } from '@kontiki/testing/internal/sim'
+import { oneWay } from '@kontiki/testing/internal/sim/index.js'
 import { assert, broken } from 'kontiki/internal/base/assert.js'
 import { utf8Encode } from 'kontiki/internal/base/bytes.js'
 import type { Random } from 'kontiki/internal/base/random.js'
-import type { Milliseconds } from 'kontiki/internal/raft'
+import type { Milliseconds } from 'kontiki/internal/consensus/raft/index.js'
 import { Lab, type LabHooks, type LabOptions, type LabServer } from './lab.ts'
 import { type Chart, cumulative, type Statistics, statisticsOf } from './report.ts'
 

@@ -3,7 +3,7 @@
  * leader after a crash, for ten choices of the election timeout. The published numbers are those in
  * the text of §9.3. The others appear only in the drawing.
  */
-import type { Milliseconds } from 'kontiki/internal/raft'
+import type { Milliseconds } from 'kontiki/internal/consensus/raft/index.js'
 import {
   type Downtime,
   type DowntimeSummary,

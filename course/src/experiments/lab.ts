@@ -11,10 +11,10 @@ import {
   type NetworkOptions,
   SimNetwork,
   Simulation,
-} from '@kontiki/testing/internal/sim'
+} from '@kontiki/testing/internal/sim/index.js'
 import { assert } from 'kontiki/internal/base/assert.js'
 import { Random } from 'kontiki/internal/base/random.js'
-import type { Storage } from 'kontiki/internal/ports'
+import type { Storage } from 'kontiki/internal/consensus/ports/index.js'
 import {
   configuration,
   type Entry,
@@ -25,9 +25,9 @@ import {
   type RaftState,
   type Role,
   type ServerId,
-} from 'kontiki/internal/raft'
-import { Replica } from 'kontiki/internal/replica'
-import { CommandLog } from 'kontiki/internal/state-machine'
+} from 'kontiki/internal/consensus/raft/index.js'
+import { Replica } from 'kontiki/internal/consensus/replica/index.js'
+import { CommandLog } from 'kontiki/internal/consensus/state-machine/index.js'
 
 export interface LabOptions {
   readonly servers: number

@@ -3,7 +3,7 @@
  * term, or steps down because of a later one. To achieve this, the experiment rewrites the terms of
  * messages on arrival. Everything else is Raft.
  */
-import { bothWays, splitOffServer } from '@kontiki/testing/internal/sim'
+import { bothWays, splitOffServer } from '@kontiki/testing/internal/sim/index.js'
 import { utf8Encode } from 'kontiki/internal/base/bytes.js'
 import {
   type Entry,
@@ -12,7 +12,7 @@ import {
   type RaftState,
   raftOptions,
   type ServerId,
-} from 'kontiki/internal/raft'
+} from 'kontiki/internal/consensus/raft/index.js'
 import { surroundings } from './figure-16.ts'
 import { Lab, type LabServer } from './lab.ts'
 import { columns, type ExperimentReport, type ExperimentRun, type Measured } from './report.ts'

@@ -4,7 +4,7 @@
  * best one wins. For comparison there is a milder variant: lower-ranked servers wait longer, and
  * none steps down.
  */
-import type { Message, Milliseconds, RaftOptions } from 'kontiki/internal/raft'
+import type { Message, Milliseconds, RaftOptions } from 'kontiki/internal/consensus/raft/index.js'
 import {
   type Downtime,
   type DowntimeSummary,

@@ -3,7 +3,7 @@
  * cluster takes to elect its first leader, and for what share of the time it has one (§3.9:
  * broadcastTime must be far below electionTimeout).
  */
-import type { Milliseconds } from 'kontiki/internal/raft'
+import type { Milliseconds } from 'kontiki/internal/consensus/raft/index.js'
 import { Lab } from './lab.ts'
 import {
   type Chart,

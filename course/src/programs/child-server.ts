@@ -10,9 +10,9 @@ import {
   Program,
   ProgramError,
   type ProgramOptions,
-} from '@kontiki/testing/internal/process'
+} from '@kontiki/testing/internal/process/index.js'
 import { parseAddress, type ServerAddress } from 'kontiki/internal/base/server-address.js'
-import type { Observation } from 'kontiki/internal/replica'
+import type { Observation } from 'kontiki/internal/consensus/replica/index.js'
 import { fileNameFor } from '../server/index.ts'
 
 /** Returns the command that runs one of the course's programs. */

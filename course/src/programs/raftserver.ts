@@ -9,7 +9,7 @@ import { existsSync, readdirSync, statSync } from 'node:fs'
 import { promisify } from 'node:util'
 import { crc32 } from 'node:zlib'
 import { reasonFor, systemReason } from '@kontiki/server/internal/cli/errors.js'
-import { Terminal } from '@kontiki/testing/internal/process'
+import { Terminal } from '@kontiki/testing/internal/process/index.js'
 import { counted } from 'kontiki/internal/base/counted.js'
 import { OptionError } from 'kontiki/internal/base/options.js'
 import { Random } from 'kontiki/internal/base/random.js'
@@ -21,18 +21,18 @@ import {
   permissionWarningOf,
   readTextFile,
   userPath,
-} from 'kontiki/internal/disk'
-import type { Clock, Storage } from 'kontiki/internal/ports'
-import type { Observation } from 'kontiki/internal/replica'
-import { ApplyError } from 'kontiki/internal/state-machine'
+} from 'kontiki/internal/cluster/disk/index.js'
+import { NodeClock } from 'kontiki/internal/cluster/transport/index.js'
+import type { Clock, Storage } from 'kontiki/internal/consensus/ports/index.js'
+import type { Observation } from 'kontiki/internal/consensus/replica/index.js'
+import { ApplyError } from 'kontiki/internal/consensus/state-machine/index.js'
 import {
   defaultReserveSegments,
   MemoryStorage,
   openSegmentedLog,
   type SegmentedLog,
   StorageError,
-} from 'kontiki/internal/storage'
-import { NodeClock } from 'kontiki/internal/transport'
+} from 'kontiki/internal/consensus/storage/index.js'
 import {
   type ConsoleParts,
   type CourseOptions,

@@ -4,8 +4,12 @@
  * repeat datagrams. A client without an answer sends the same request again, which has no effect
  * while the first one is in progress.
  */
-import type { Entry, RaftState } from 'kontiki/internal/raft'
-import { failure, type GivenServiceOptions, type Replica } from 'kontiki/internal/replica'
+import type { Entry, RaftState } from 'kontiki/internal/consensus/raft/index.js'
+import {
+  failure,
+  type GivenServiceOptions,
+  type Replica,
+} from 'kontiki/internal/consensus/replica/index.js'
 import {
   type ClientMessage,
   type ClientRequestMessage,
@@ -14,7 +18,7 @@ import {
   type Failure,
   isText,
   responseTo,
-} from 'kontiki/internal/wire'
+} from 'kontiki/internal/consensus/wire/index.js'
 import type { CourseCounters } from './console.ts'
 
 /** Maximum size of a response datagram without the response's bytes: tags, lengths and numbers. */

@@ -6,8 +6,8 @@
  */
 import { assert } from 'kontiki/internal/base/assert.js'
 import { Fifo } from 'kontiki/internal/base/fifo.js'
-import type { Clock } from 'kontiki/internal/ports'
-import type { ProposalAnswer, ProposalId, ServerId } from 'kontiki/internal/raft'
+import type { Clock } from 'kontiki/internal/consensus/ports/index.js'
+import type { ProposalAnswer, ProposalId, ServerId } from 'kontiki/internal/consensus/raft/index.js'
 import type { CourseCounters } from './console.ts'
 import type { Warn } from './course-server.ts'
 

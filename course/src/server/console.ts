@@ -3,9 +3,13 @@
  * standard output. Messages about a command go to `say`, and not to the standard output.
  */
 
-import type { Leader, Notice } from 'kontiki/internal/raft'
-import { entryLine } from 'kontiki/internal/state-machine'
-import { clientInvalidReasons, type InvalidReason, invalidReasons } from 'kontiki/internal/wire'
+import type { Leader, Notice } from 'kontiki/internal/consensus/raft/index.js'
+import { entryLine } from 'kontiki/internal/consensus/state-machine/index.js'
+import {
+  clientInvalidReasons,
+  type InvalidReason,
+  invalidReasons,
+} from 'kontiki/internal/consensus/wire/index.js'
 import type { CourseServer } from './course-server.ts'
 
 export interface ConsoleParts {

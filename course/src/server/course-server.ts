@@ -1,11 +1,11 @@
 /**
- * The server of the course project. It extends the replica of packages/kontiki/src/replica by the
+ * The server of the course project. It extends the replica of packages/kontiki/src/consensus/replica by the
  * Failed state (C13), by the forwarding of commands (C12), and by counters for dropped messages
  * (C10). The rules C3 to C20 are in course/src/conformance/rules.ts.
  */
 import { assert, unreachable } from 'kontiki/internal/base/assert.js'
 import type { Random } from 'kontiki/internal/base/random.js'
-import type { Clock, Storage, Transport } from 'kontiki/internal/ports'
+import type { Clock, Storage, Transport } from 'kontiki/internal/consensus/ports/index.js'
 import {
   type AppendEntriesRequest,
   configuration,
@@ -23,15 +23,19 @@ import {
   raftOptions,
   type ServerId,
   type Term,
-} from 'kontiki/internal/raft'
+} from 'kontiki/internal/consensus/raft/index.js'
 import {
   hasPlausibleTerm,
   type Observation,
   Observer,
   Replica,
   type ServerStatus,
-} from 'kontiki/internal/replica'
-import { CommandLog, decodeSessionCommand, type LineSink } from 'kontiki/internal/state-machine'
+} from 'kontiki/internal/consensus/replica/index.js'
+import {
+  CommandLog,
+  decodeSessionCommand,
+  type LineSink,
+} from 'kontiki/internal/consensus/state-machine/index.js'
 import {
   appendEntriesOverheadMax,
   commandNameBytesMax,
@@ -39,7 +43,7 @@ import {
   decodeEnvelope,
   encodeCommand,
   sizeOfEntry,
-} from 'kontiki/internal/wire'
+} from 'kontiki/internal/consensus/wire/index.js'
 import { ClientDesk, deskOptions } from './client-desk.ts'
 import { CommandRouter, defaultDatagramBytesMax } from './command-router.ts'
 import { CourseCounters, roleLine, tooFewLine } from './console.ts'

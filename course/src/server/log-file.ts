@@ -6,8 +6,12 @@
  */
 import { assert } from 'kontiki/internal/base/assert.js'
 import { bytesEqual, noBytes, utf8Decode, utf8Encode } from 'kontiki/internal/base/bytes.js'
-import type { RaftState } from 'kontiki/internal/raft'
-import { entryLine, type LineSink, LocalFailure } from 'kontiki/internal/state-machine'
+import type { RaftState } from 'kontiki/internal/consensus/raft/index.js'
+import {
+  entryLine,
+  type LineSink,
+  LocalFailure,
+} from 'kontiki/internal/consensus/state-machine/index.js'
 
 /** The functions of a file that are needed here. Nothing else may write to the file. */
 export interface LineFile {

@@ -7,7 +7,7 @@ import type { IncomingMessage, ServerResponse } from 'node:http'
 import { buffer } from 'node:stream/consumers'
 import { RemoteServer, reorderWindowMs } from '@kontiki/server/internal/page/remote-server.js'
 import { ClusterPage } from '@kontiki/server/internal/page/server.js'
-import { ObservingClient } from 'kontiki/internal/library'
+import { ObservingClient } from 'kontiki/internal/api/open-client/index.js'
 import type { Instance } from './instance.ts'
 
 export class TourConsole {

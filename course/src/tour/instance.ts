@@ -1,7 +1,7 @@
 /** An instance of the tour's service, as a child process that can be killed and started again. */
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { Program, ProgramError } from '@kontiki/testing/internal/process'
+import { Program, ProgramError } from '@kontiki/testing/internal/process/index.js'
 import type { Report } from './service.ts'
 
 const servicePath = fileURLToPath(new URL('./service.js', import.meta.url))

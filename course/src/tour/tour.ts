@@ -7,7 +7,12 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { paintFor, tableLines } from '@kontiki/server/internal/cli/output.js'
 import { Interrupted, interruption } from '@kontiki/server/internal/cli/signals.js'
-import { freePorts, orAborted, Terminal, waitUntil } from '@kontiki/testing/internal/process'
+import {
+  freePorts,
+  orAborted,
+  Terminal,
+  waitUntil,
+} from '@kontiki/testing/internal/process/index.js'
 import { Command } from 'commander'
 import { connectStore } from 'kontiki'
 import { printable } from 'kontiki/internal/base/printable.js'

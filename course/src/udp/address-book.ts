@@ -6,8 +6,12 @@
 import { isIP, isIPv4, SocketAddress } from 'node:net'
 import { assert } from 'kontiki/internal/base/assert.js'
 import type { ServerAddress } from 'kontiki/internal/base/server-address.js'
-import type { Source } from 'kontiki/internal/ports'
-import { plainAddress, systemCode, TransportError } from 'kontiki/internal/transport'
+import {
+  plainAddress,
+  systemCode,
+  TransportError,
+} from 'kontiki/internal/cluster/transport/index.js'
+import type { Source } from 'kontiki/internal/consensus/ports/index.js'
 
 /** A server in the address book. */
 export interface PeerAddress extends ServerAddress {

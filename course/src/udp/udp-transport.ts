@@ -13,9 +13,14 @@ import { performance } from 'node:perf_hooks'
 import { assert } from 'kontiki/internal/base/assert.js'
 import { Fifo } from 'kontiki/internal/base/fifo.js'
 import type { ServerAddress } from 'kontiki/internal/base/server-address.js'
-import type { Receive, Source, Transport } from 'kontiki/internal/ports'
-import type { TransportError } from 'kontiki/internal/transport'
-import { bindError, formatAddress, plainAddress, systemCode } from 'kontiki/internal/transport'
+import {
+  bindError,
+  formatAddress,
+  plainAddress,
+  systemCode,
+  type TransportError,
+} from 'kontiki/internal/cluster/transport/index.js'
+import type { Receive, Source, Transport } from 'kontiki/internal/consensus/ports/index.js'
 import {
   AddressBook,
   canonicalAddress,

@@ -4,7 +4,7 @@
  */
 
 import { sleep } from '@kontiki/server/internal/cli/signals.js'
-import { Program } from '@kontiki/testing/internal/process'
+import { Program } from '@kontiki/testing/internal/process/index.js'
 import { courseCommand } from '../programs/child-server.ts'
 import type { VerifiedCluster } from './cluster.ts'
 import type { Sitting } from './plan.ts'

@@ -4,7 +4,7 @@
  */
 import { readFile } from 'node:fs/promises'
 import { sleep } from '@kontiki/server/internal/cli/signals.js'
-import type { FolderRun } from '@kontiki/testing/internal/torture'
+import type { FolderRun } from '@kontiki/testing/internal/torture/index.js'
 import type { ServerAddress } from 'kontiki/internal/base/server-address.js'
 import { fieldsOf, readRoleChange, ServerCluster } from '../programs/child-server.ts'
 import type { LogText } from './comparison.ts'

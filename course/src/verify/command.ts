@@ -1,7 +1,7 @@
 /** `kontiki verify`: its options, and its output during and after the run. */
 
 import { numberOption, seedOption } from '@kontiki/server/internal/cli/arguments.js'
-import { type FolderRun, runInFolder } from '@kontiki/testing/internal/torture'
+import { type FolderRun, runInFolder } from '@kontiki/testing/internal/torture/index.js'
 import { Command } from 'commander'
 import { counted } from 'kontiki/internal/base/counted.js'
 import { reportFields, reportLines } from './report.ts'

@@ -2,7 +2,7 @@
  * Stops and restarts servers as planned while the clients send. At most a minority is down at once.
  * A server counts as down until it is up again, however long that takes.
  */
-import { sleepUnlessAborted } from '@kontiki/testing/internal/process'
+import { sleepUnlessAborted } from '@kontiki/testing/internal/process/index.js'
 import { minorityOf, type Outage } from './plan.ts'
 
 /** A server that can be taken down. Each call resolves when the action is complete. */

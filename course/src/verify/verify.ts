@@ -3,8 +3,8 @@
  * in the meantime, waits until the servers agree, stops them, and compares their log files.
  */
 
-import { orAborted, ProgramError, waitUntil } from '@kontiki/testing/internal/process'
-import type { FolderFlags, FolderRun } from '@kontiki/testing/internal/torture'
+import { orAborted, ProgramError, waitUntil } from '@kontiki/testing/internal/process/index.js'
+import type { FolderFlags, FolderRun } from '@kontiki/testing/internal/torture/index.js'
 import { prepareFolder } from '../programs/child-server.ts'
 import { Pacer, runClients } from './clients.ts'
 import { awaitAgreement, VerifiedCluster } from './cluster.ts'

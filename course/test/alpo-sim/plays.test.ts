@@ -1,6 +1,11 @@
 /** Scenarios for two protocols: their syntax, their expectations, and how they are found. */
 
-import { defaultHunt, hunt, parseScenario, runScenario } from '@kontiki/testing/internal/sim'
+import {
+  defaultHunt,
+  hunt,
+  parseScenario,
+  runScenario,
+} from '@kontiki/testing/internal/sim/index.js'
 import { describe, expect, test } from 'vitest'
 import { addAlpo } from '../../src/alpo-sim/index.ts'
 

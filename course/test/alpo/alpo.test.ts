@@ -2,7 +2,7 @@
 
 import { utf8Encode } from 'kontiki/internal/base/bytes.js'
 import { Random } from 'kontiki/internal/base/random.js'
-import { type Entry, entry as entryOf } from 'kontiki/internal/raft'
+import { type Entry, entry as entryOf } from 'kontiki/internal/consensus/raft/index.js'
 import { describe, expect, test } from 'vitest'
 import { Alpo, type AlpoState, type Message } from '../../src/alpo/index.ts'
 

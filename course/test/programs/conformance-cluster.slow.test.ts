@@ -12,8 +12,8 @@ import {
   type Message,
   requestVoteRequest,
   requestVoteResponse,
-} from 'kontiki/internal/raft'
-import { decodeDatagram, encodeMessage } from 'kontiki/internal/wire'
+} from 'kontiki/internal/consensus/raft/index.js'
+import { decodeDatagram, encodeMessage } from 'kontiki/internal/consensus/wire/index.js'
 import { afterAll, describe, expect, test } from 'vitest'
 import { runCluster, Watcher, withSpeaker } from '../../src/conformance/cluster.ts'
 
@@ -165,8 +165,8 @@ describe('a cluster', () => {
 
   test('of incorrect servers, which all lead and commit every command, is reported', async () => {
     const path = join(folder, 'liar.mjs')
-    const codec = join(process.cwd(), 'packages/kontiki/dist/wire/index.js')
-    const raft = join(process.cwd(), 'packages/kontiki/dist/raft/index.js')
+    const codec = join(process.cwd(), 'packages/kontiki/dist/consensus/wire/index.js')
+    const raft = join(process.cwd(), 'packages/kontiki/dist/consensus/raft/index.js')
     writeFileSync(
       path,
       `import { createSocket } from 'node:dgram'

@@ -2,7 +2,7 @@
 import { chmodSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { NodeClock } from 'kontiki/internal/transport'
+import { NodeClock } from 'kontiki/internal/cluster/transport/index.js'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { modesOf } from '../../../test/harness/file-modes.ts'
 import { requireLinux } from '../../../test/harness/systems.ts'

@@ -9,8 +9,8 @@ import {
   entry,
   requestVoteRequest,
   requestVoteResponse,
-} from 'kontiki/internal/raft'
-import { decodeDatagram, encodeMessage } from 'kontiki/internal/wire'
+} from 'kontiki/internal/consensus/raft/index.js'
+import { decodeDatagram, encodeMessage } from 'kontiki/internal/consensus/wire/index.js'
 import { expect, test } from 'vitest'
 import { waitFor } from '../../../test/harness/waiting.ts'
 import { type Cluster, hosts, withCluster } from './cluster.ts'

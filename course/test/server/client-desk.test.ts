@@ -12,7 +12,7 @@ import {
   decodeEnvelope,
   encodeClientMessage,
   requestOf,
-} from 'kontiki/internal/wire'
+} from 'kontiki/internal/consensus/wire/index.js'
 import { describe, expect, test } from 'vitest'
 import { logLines } from '../../src/server/console.ts'
 import {

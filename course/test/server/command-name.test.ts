@@ -1,6 +1,6 @@
 /** The commands that a client may send, and their maximum length (C18, C9). */
 
-import { commandNameBytesMax } from 'kontiki/internal/wire'
+import { commandNameBytesMax } from 'kontiki/internal/consensus/wire/index.js'
 import { describe, expect, test } from 'vitest'
 import { commandNameProblem } from '../../src/server/index.ts'
 

@@ -1,6 +1,6 @@
 /** The router alone: its steps, its order, and a log that is full for the moment. */
 
-import type { Answer, ProposalId, ServerId } from 'kontiki/internal/raft'
+import type { Answer, ProposalId, ServerId } from 'kontiki/internal/consensus/raft/index.js'
 import { describe, expect, test } from 'vitest'
 import { CommandRouter } from '../../src/server/command-router.ts'
 import { CourseCounters } from '../../src/server/console.ts'

@@ -1,7 +1,7 @@
 /** Commands in a cluster, from the server that receives them to the log files (C12). */
 
-import { appendEntriesRequest } from 'kontiki/internal/raft'
-import { encodeMessage } from 'kontiki/internal/wire'
+import { appendEntriesRequest } from 'kontiki/internal/consensus/raft/index.js'
+import { encodeMessage } from 'kontiki/internal/consensus/wire/index.js'
 import { describe, expect, test } from 'vitest'
 import { hopsMax } from '../../src/server/command-router.ts'
 import {

@@ -1,9 +1,13 @@
 /** What a server drops, and how it ends (C10). */
 
-import { appendEntriesRequest, requestVoteRequest, type ServerId } from 'kontiki/internal/raft'
-import { termMaxAt } from 'kontiki/internal/replica'
-import { LocalFailure } from 'kontiki/internal/state-machine'
-import { encodeMessage } from 'kontiki/internal/wire'
+import {
+  appendEntriesRequest,
+  requestVoteRequest,
+  type ServerId,
+} from 'kontiki/internal/consensus/raft/index.js'
+import { termMaxAt } from 'kontiki/internal/consensus/replica/index.js'
+import { LocalFailure } from 'kontiki/internal/consensus/state-machine/index.js'
+import { encodeMessage } from 'kontiki/internal/consensus/wire/index.js'
 import { describe, expect, test } from 'vitest'
 import { commandDatagram, type TestServer, three, threeServers, World } from './world.ts'
 

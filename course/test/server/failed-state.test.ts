@@ -1,7 +1,7 @@
 /** Suspend and resume (C13), and commands that reach a failed server (C12). */
 
-import { appendEntriesRequest, requestVoteRequest } from 'kontiki/internal/raft'
-import { encodeMessage } from 'kontiki/internal/wire'
+import { appendEntriesRequest, requestVoteRequest } from 'kontiki/internal/consensus/raft/index.js'
+import { encodeMessage } from 'kontiki/internal/consensus/wire/index.js'
 import { describe, expect, test } from 'vitest'
 import { commandDatagram, commandsIn, commandsOf, type TestServer, threeServers } from './world.ts'
 

@@ -1,6 +1,6 @@
 /** The log file with a simulated file: what is written, compared and completed (C14). */
 
-import { type Entry, entry } from 'kontiki/internal/raft'
+import { type Entry, entry } from 'kontiki/internal/consensus/raft/index.js'
 import { describe, expect, test } from 'vitest'
 import { type LineFile, LogFile, LogFileError } from '../../src/server/index.ts'
 

@@ -1,5 +1,5 @@
 /** What an observed server reports about itself: its messages, and the changes of its state. */
-import type { Observation } from 'kontiki/internal/replica'
+import type { Observation } from 'kontiki/internal/consensus/replica/index.js'
 import { expect, test } from 'vitest'
 import { commandDatagram, threeServers } from './world.ts'
 

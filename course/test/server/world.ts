@@ -3,10 +3,10 @@
  * once what is not cut off. Everything happens in a fixed order.
  */
 import { Random } from 'kontiki/internal/base/random.js'
-import type { Clock } from 'kontiki/internal/ports'
-import type { ServerId } from 'kontiki/internal/raft'
-import { MemoryStorage } from 'kontiki/internal/storage'
-import { decodeDatagram, encodeCommand } from 'kontiki/internal/wire'
+import type { Clock } from 'kontiki/internal/consensus/ports/index.js'
+import type { ServerId } from 'kontiki/internal/consensus/raft/index.js'
+import { MemoryStorage } from 'kontiki/internal/consensus/storage/index.js'
+import { decodeDatagram, encodeCommand } from 'kontiki/internal/consensus/wire/index.js'
 import type { WarningKind } from '../../src/server/course-server.ts'
 import { type CourseOptions, CourseServer, defaultCourseOptions } from '../../src/server/index.ts'
 

@@ -1,6 +1,6 @@
 /** Each address has one spelling. */
 
-import { formatAddress, plainAddress } from 'kontiki/internal/transport'
+import { formatAddress, plainAddress } from 'kontiki/internal/cluster/transport/index.js'
 import { expect, test } from 'vitest'
 import { canonicalAddress, parseSource } from '../../src/udp/address-book.ts'
 

@@ -3,7 +3,7 @@
  * are handled before the alarm. The tests check counts and order, never times.
  */
 import { Worker } from 'node:worker_threads'
-import { NodeClock } from 'kontiki/internal/transport'
+import { NodeClock } from 'kontiki/internal/cluster/transport/index.js'
 import { afterEach, expect, test } from 'vitest'
 import { until } from '../../../test/harness/waiting.ts'
 import { type UdpCluster, udpCluster } from './udp-cluster.ts'

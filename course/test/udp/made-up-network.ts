@@ -1,6 +1,6 @@
 /** Address books of simulated machines: the addresses of names, and those of the machine itself. */
 
-import { TransportError } from 'kontiki/internal/transport'
+import { TransportError } from 'kontiki/internal/cluster/transport/index.js'
 import { expect } from 'vitest'
 import { AddressBook } from '../../src/udp/address-book.ts'
 import { server } from './udp-cluster.ts'

@@ -1,7 +1,7 @@
 /** How the UDP transport starts, how a start fails, and how it stops. */
 
 import { AssertionError } from 'kontiki/internal/base/assert.js'
-import { TransportError } from 'kontiki/internal/transport'
+import { TransportError } from 'kontiki/internal/cluster/transport/index.js'
 import { afterEach, describe, expect, test } from 'vitest'
 import { requireLinux } from '../../../test/harness/systems.ts'
 import { freePorts, until } from '../../../test/harness/waiting.ts'

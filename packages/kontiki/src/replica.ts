@@ -5,9 +5,7 @@
  * @module kontiki/replica
  */
 
-export { KontikiError } from './base/errors.ts'
-export { OptionError } from './base/options.ts'
-export { bytesCodecs } from './calls/index.ts'
+export { bytesCodecs } from './api/calls/index.ts'
 export type {
   CheckStorageSettings,
   KontikiReplica,
@@ -21,7 +19,7 @@ export type {
   ReplicaStorage,
   ReplicaTransport,
   StorageRule,
-} from './portable/index.ts'
+} from './api/open-replica/index.ts'
 export {
   checkStorage,
   memoryNetwork,
@@ -29,14 +27,16 @@ export {
   openReplica,
   recoverReplica,
   StorageCheckError,
-} from './portable/index.ts'
-export { ReplayChanged } from './replica/index.ts'
-export type { ApplyContext, Codec, StateMachine } from './state-machine/index.ts'
+} from './api/open-replica/index.ts'
+export { KontikiError } from './base/errors.ts'
+export { OptionError } from './base/options.ts'
+export { ReplayChanged } from './consensus/replica/index.ts'
+export type { ApplyContext, Codec, StateMachine } from './consensus/state-machine/index.ts'
 export {
   bytesCodec,
   CommandRefused,
   jsonCodec,
   LocalFailure,
   textCodec,
-} from './state-machine/index.ts'
-export { StorageError } from './storage/index.ts'
+} from './consensus/state-machine/index.ts'
+export { StorageError } from './consensus/storage/index.ts'

@@ -1,5 +1,5 @@
 /** The recording of real servers, from made-up reports. */
-import type { ObservedMessage } from 'kontiki/internal/replica'
+import type { ObservedMessage } from 'kontiki/internal/consensus/replica/index.js'
 import { expect, test } from 'vitest'
 import { type Report, Reports } from '../src/engine/reports.ts'
 

@@ -1,17 +1,20 @@
 /** Data directories for tests, with entries of every kind. */
 import { crc32 } from 'node:zlib'
 import { Random } from 'kontiki/internal/base/random.js'
-import { NodeDisk } from 'kontiki/internal/disk'
+import { NodeDisk } from 'kontiki/internal/cluster/disk/index.js'
 import {
   type Entry,
   type EntryKind,
   encodeConfiguration,
   entry,
   makeConfiguration,
-} from 'kontiki/internal/raft'
-import { defaultSessionRules, encodeSessionCommand } from 'kontiki/internal/state-machine'
-import { openSegmentedLog } from 'kontiki/internal/storage'
-import { encodeStoreRequest } from 'kontiki/internal/store'
+} from 'kontiki/internal/consensus/raft/index.js'
+import {
+  defaultSessionRules,
+  encodeSessionCommand,
+} from 'kontiki/internal/consensus/state-machine/index.js'
+import { openSegmentedLog } from 'kontiki/internal/consensus/storage/index.js'
+import { encodeStoreRequest } from 'kontiki/internal/store/machine/index.js'
 
 export interface Content {
   readonly serverId: string

@@ -2,7 +2,7 @@
  * Three `kontiki serve` in a folder that is removed afterwards, and the commands that tests run
  * with them.
  */
-import { StoreProcesses, waitFor } from '@kontiki/testing/internal/process'
+import { StoreProcesses, waitFor } from '@kontiki/testing/internal/process/index.js'
 import { type Ended, type Program, Workplace } from '../../../test/harness/running.ts'
 
 /** Removes settings of the environment in which the tests run. */

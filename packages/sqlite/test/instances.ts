@@ -1,6 +1,6 @@
 /** Three members of one database in this process, which stand for three instances of a program. */
 import { join } from 'node:path'
-import { freePorts } from '@kontiki/testing/internal/process'
+import { freePorts } from '@kontiki/testing/internal/process/index.js'
 import { onTestFinished } from 'vitest'
 import { type DatabaseMember, openDatabase } from '../src/index.ts'
 import { newFolder } from './copy.ts'

@@ -1,18 +1,21 @@
 /** The settings of `openCluster`. They are checked once, before the cluster is created. */
 import type { DatabaseDefinition } from '@kontiki/sqlite'
-import { checkNames, checkSwitch, OptionError } from 'kontiki/internal/base/options.js'
 import {
   type CodecsForBytes,
-  checkMachine,
   type GivenCodecs,
-  type Machine,
   ownClientOptions,
   replicaOptions,
   type Synchronous,
-} from 'kontiki/internal/library'
-import type { RaftOptions, ServerId } from 'kontiki/internal/raft'
-import type { GivenServiceOptions, GivenSnapshotOptions } from 'kontiki/internal/replica'
-import type { ByteMachine, StateMachine } from 'kontiki/internal/state-machine'
+} from 'kontiki/internal/api/calls/index.js'
+import type { Machine } from 'kontiki/internal/api/machines/index.js'
+import { checkMachine } from 'kontiki/internal/api/open-server/index.js'
+import { checkNames, checkSwitch, OptionError } from 'kontiki/internal/base/options.js'
+import type { RaftOptions, ServerId } from 'kontiki/internal/consensus/raft/index.js'
+import type {
+  GivenServiceOptions,
+  GivenSnapshotOptions,
+} from 'kontiki/internal/consensus/replica/index.js'
+import type { ByteMachine, StateMachine } from 'kontiki/internal/consensus/state-machine/index.js'
 import type { TestClusterOptions } from './sim/index.ts'
 
 /**

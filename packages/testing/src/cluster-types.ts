@@ -1,10 +1,14 @@
 /** The public interface of a simulated cluster, and its error. */
 import type { Database } from '@kontiki/sqlite'
-import { KontikiError } from 'kontiki/internal/client'
-import type { MachineCalls, ProposeSettings, QuerySettings } from 'kontiki/internal/library'
-import type { ServerId } from 'kontiki/internal/raft'
-import type { ServerStatus } from 'kontiki/internal/replica'
-import type { StateMachine } from 'kontiki/internal/state-machine'
+import type {
+  MachineCalls,
+  ProposeSettings,
+  QuerySettings,
+} from 'kontiki/internal/api/calls/index.js'
+import { KontikiError } from 'kontiki/internal/base/errors.js'
+import type { ServerId } from 'kontiki/internal/consensus/raft/index.js'
+import type { ServerStatus } from 'kontiki/internal/consensus/replica/index.js'
+import type { StateMachine } from 'kontiki/internal/consensus/state-machine/index.js'
 
 /**
  * Reports that the state machine broke a rule, such as being deterministic, or that a server

@@ -1,17 +1,21 @@
 /** The cluster that `openCluster` returns: a promise-based API on top of `TestCluster`. */
-import { copyError } from 'kontiki/internal/base/errors.js'
-import { OptionError } from 'kontiki/internal/base/options.js'
-import { checkTime, KontikiError } from 'kontiki/internal/client'
+
 import {
   codecsOf,
-  Operations,
   type OperationsCore,
   type ProposeSettings,
   type QuerySettings,
-} from 'kontiki/internal/library'
-import type { ServerId } from 'kontiki/internal/raft'
-import type { ServerStatus } from 'kontiki/internal/replica'
-import { featuresToActivate, type StateMachine } from 'kontiki/internal/state-machine'
+} from 'kontiki/internal/api/calls/index.js'
+import { Operations } from 'kontiki/internal/api/runtime/index.js'
+import { copyError, KontikiError } from 'kontiki/internal/base/errors.js'
+import { OptionError } from 'kontiki/internal/base/options.js'
+import { checkTime } from 'kontiki/internal/consensus/client/index.js'
+import type { ServerId } from 'kontiki/internal/consensus/raft/index.js'
+import type { ServerStatus } from 'kontiki/internal/consensus/replica/index.js'
+import {
+  featuresToActivate,
+  type StateMachine,
+} from 'kontiki/internal/consensus/state-machine/index.js'
 import { type ClusterSettings, clusterTimeoutMs, testClusterOptions } from './cluster-settings.ts'
 import { ClusterError, type SimulatedCluster, seedAndTime } from './cluster-types.ts'
 import { MemberChanges, type WantedChange } from './member-changes.ts'

@@ -1,9 +1,10 @@
 /** A simulated cluster with a SQLite database, and without the store. */
 import { defineDatabase } from '@kontiki/sqlite'
 import { definitionNames, simulatedClient, withRuntime } from '@kontiki/sqlite/internal'
+import { type DefinedRunner, diskCodecs } from 'kontiki/internal/api/machines/index.js'
+import { Operations } from 'kontiki/internal/api/runtime/index.js'
 import { checkNames } from 'kontiki/internal/base/options.js'
-import { type DefinedRunner, diskCodecs, Operations } from 'kontiki/internal/library'
-import type { StateMachine } from 'kontiki/internal/state-machine'
+import type { StateMachine } from 'kontiki/internal/consensus/state-machine/index.js'
 import { Cluster } from './cluster.ts'
 import { clusterTimeoutMs, type DatabaseClusterSettings } from './cluster-settings.ts'
 import type { DatabaseCluster } from './cluster-types.ts'

@@ -2,11 +2,13 @@
  * Changes the members of a simulated cluster, with the code of `openAdmin`. Changes run one after
  * another, and each is repeated until it is complete, so the members are always well defined.
  */
+
+import { sleep } from 'kontiki/internal/api/calls/index.js'
+import { ClusterAdmin } from 'kontiki/internal/api/open-client/index.js'
+import { KontikiError } from 'kontiki/internal/base/errors.js'
 import { OptionError } from 'kontiki/internal/base/options.js'
 import type { Random } from 'kontiki/internal/base/random.js'
-import { KontikiError } from 'kontiki/internal/client'
-import { ClusterAdmin, sleep } from 'kontiki/internal/library'
-import type { ServerId } from 'kontiki/internal/raft'
+import type { ServerId } from 'kontiki/internal/consensus/raft/index.js'
 import { clusterServersMax } from './cluster-settings.ts'
 import type { TestCluster, TestServer } from './sim/index.ts'
 import { ProcessRuntime, untrackedWaits } from './simulated-program.ts'

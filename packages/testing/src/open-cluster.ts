@@ -4,10 +4,10 @@
  * simulated, and all randomness comes from a seed.
  */
 
+import { hasMachine, machineOf } from 'kontiki/internal/api/machines/index.js'
 import { OptionError } from 'kontiki/internal/base/options.js'
-import { hasMachine, machineOf } from 'kontiki/internal/library'
-import type { ServerId } from 'kontiki/internal/raft'
-import type { WithMachines } from 'kontiki/internal/store-api'
+import type { ServerId } from 'kontiki/internal/consensus/raft/index.js'
+import type { WithMachines } from 'kontiki/internal/store/open-store/index.js'
 import { Cluster } from './cluster.ts'
 import {
   type ClusterSettings,

@@ -6,8 +6,14 @@ import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSyn
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { openSimulated, type Runtime } from '@kontiki/sqlite/internal'
-import { type DefinedRunner, type DiskState, portOf } from 'kontiki/internal/library'
-import type { DiskPort, Done, Runner, StoredCommands } from 'kontiki/internal/state-machine'
+import type { DefinedRunner, DiskState } from 'kontiki/internal/api/machines/index.js'
+import { portOf } from 'kontiki/internal/api/open-server/index.js'
+import type {
+  DiskPort,
+  Done,
+  Runner,
+  StoredCommands,
+} from 'kontiki/internal/consensus/state-machine/index.js'
 import type { CrashKind, SimHost } from './sim/index.ts'
 
 /** The contents of files, by their paths below a directory. */

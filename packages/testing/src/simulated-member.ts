@@ -1,19 +1,18 @@
 /** The member of `openStore` on a simulated host. */
 import { EventEmitter } from 'node:events'
-import type { Host } from 'kontiki/internal/host'
-import { type OperationSettings, promised } from 'kontiki/internal/library'
-import type { ServerId } from 'kontiki/internal/raft'
-import type { ServerStatus } from 'kontiki/internal/replica'
-import { runnerOf } from 'kontiki/internal/state-machine'
-import type { StoreMachine } from 'kontiki/internal/store'
+import { type OperationSettings, promised } from 'kontiki/internal/api/calls/index.js'
+import type { Host } from 'kontiki/internal/cluster/host/index.js'
+import type { ServerId } from 'kontiki/internal/consensus/raft/index.js'
+import type { ServerStatus } from 'kontiki/internal/consensus/replica/index.js'
+import { runnerOf } from 'kontiki/internal/consensus/state-machine/index.js'
+import { type GuardSettings, StoreGuard } from 'kontiki/internal/store/access/index.js'
+import type { StoreMachine } from 'kontiki/internal/store/machine/index.js'
 import {
   type ByteServer,
-  type GuardSettings,
   RunningStore,
-  StoreGuard,
   StoreRouter,
   type UpkeepLimits,
-} from 'kontiki/internal/store-api'
+} from 'kontiki/internal/store/open-store/index.js'
 import type { RunningHost, ServerProgram } from './sim/index.ts'
 import { type ProgramWorld, SimulatedProgram } from './simulated-program.ts'
 import type { SimulatedTime } from './simulated-time.ts'

@@ -4,31 +4,30 @@
  */
 
 import { type Runtime, withRuntime } from '@kontiki/sqlite/internal'
-import type { Random } from 'kontiki/internal/base/random.js'
-import type { Cancel, ClientCore } from 'kontiki/internal/client'
 import {
   type ByteClient,
   bytesCodecs,
   type CallClock,
-  DiskMachine,
-  Operations,
   type ProposeSettings,
   type QuerySettings,
-  realClock,
   sendWatch,
   sleep,
   type WatchDone,
-} from 'kontiki/internal/library'
+} from 'kontiki/internal/api/calls/index.js'
+import { DiskMachine } from 'kontiki/internal/api/machines/index.js'
+import { Operations, realClock } from 'kontiki/internal/api/runtime/index.js'
+import type { Random } from 'kontiki/internal/base/random.js'
+import type { Cancel, ClientCore } from 'kontiki/internal/consensus/client/index.js'
+import type { WatchFlags } from 'kontiki/internal/consensus/wire/index.js'
+import type { StoreRuntime } from 'kontiki/internal/store/connection/index.js'
 import {
   RemoteConnection,
-  requestBytesMax,
   type StoreMachines,
-  type StoreRuntime,
   type WatchingClient,
   type WithMachines,
   withMachines,
-} from 'kontiki/internal/store-api'
-import type { WatchFlags } from 'kontiki/internal/wire'
+} from 'kontiki/internal/store/open-store/index.js'
+import { requestBytesMax } from 'kontiki/internal/store/protocol/index.js'
 import type { ClusterProcess, CrashKind, SimConnections, TestCluster } from './sim/index.ts'
 import type { SimulatedTime } from './simulated-time.ts'
 

@@ -1,7 +1,7 @@
 /** `startEtcd`: a server with etcd's API, for the tests of programs that use etcd. */
-import { serveEtcd } from '@kontiki/server/internal/etcd'
-import { closeOnError } from 'kontiki/internal/library'
-import { openStoreMember } from 'kontiki/internal/store-api'
+import { serveEtcd } from '@kontiki/server/internal/etcd/index.js'
+import { closeOnError } from 'kontiki/internal/api/runtime/index.js'
+import { openStoreMember } from 'kontiki/internal/store/open-store/index.js'
 
 /** Settings of `startEtcd`. */
 export interface TestEtcdSettings {

@@ -5,13 +5,14 @@
 
 import { type Database, SqlError } from '@kontiki/sqlite'
 import { isDatabase } from '@kontiki/sqlite/internal'
+import { bytesCodecs } from 'kontiki/internal/api/calls/index.js'
+import { DiskMachine, type Machine } from 'kontiki/internal/api/machines/index.js'
+import { checkName } from 'kontiki/internal/api/settings/index.js'
 import { checkCount, OptionError } from 'kontiki/internal/base/options.js'
-import { checkTime } from 'kontiki/internal/client'
-import { bytesCodecs, checkName, DiskMachine, type Machine } from 'kontiki/internal/library'
-import type { ServerId } from 'kontiki/internal/raft'
-import { type Codec, jsonCodec } from 'kontiki/internal/state-machine'
-import { firstQuotaBytes, type StoreMachine } from 'kontiki/internal/store'
-import type { UpkeepLimits } from 'kontiki/internal/store-api'
+import { checkTime } from 'kontiki/internal/consensus/client/index.js'
+import type { ServerId } from 'kontiki/internal/consensus/raft/index.js'
+import { type Codec, jsonCodec } from 'kontiki/internal/consensus/state-machine/index.js'
+import { firstQuotaBytes, type StoreMachine } from 'kontiki/internal/store/machine/index.js'
 import {
   checkMachines,
   defaultHistoryMs,
@@ -19,7 +20,8 @@ import {
   Store,
   type StoreLimits,
   storeServerSettings,
-} from 'kontiki/internal/store-api'
+  type UpkeepLimits,
+} from 'kontiki/internal/store/open-store/index.js'
 import type { ClusterSettings, UncheckedClusterSettings } from './cluster-settings.ts'
 import type { SimulatedCluster } from './cluster-types.ts'
 import type { RunningHost, TestCluster } from './sim/index.ts'

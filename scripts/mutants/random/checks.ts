@@ -2,7 +2,7 @@
 import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join, relative } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { Program } from '@kontiki/testing/internal/process'
+import { Program } from '@kontiki/testing/internal/process/index.js'
 import type { Check } from './probes.ts'
 
 export type Result =

@@ -4,58 +4,60 @@
  */
 export const limits: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   'grpc/src/http-connection.ts': { pipelinedRequestsMax: 'HTTP requests on a connection | {} |' },
-  'kontiki/src/adapters/socket-io/socket-replies.ts': {
+  'kontiki/src/store/adapters/socket-io/socket-replies.ts': {
     waitingSocketsMax: 'unsent replies to `fetchSockets` | {} sockets',
   },
   'kontiki/src/base/server-address.ts': {
     serversMax: 'servers in a list | {}.',
     nameBytesMax: "a server's name | 1 to {} bytes",
   },
-  'kontiki/src/client/congestion-window.ts': {
+  'kontiki/src/consensus/client/congestion-window.ts': {
     initialWeight: 'the limit is {} log entries',
     initialBytes: 'small writes of single keys, or {}.',
   },
-  'kontiki/src/client/options.ts': { requestBytesMax: 'a command | {}, of which' },
-  'kontiki/src/library/discovery-options.ts': { clusterSizeMax: 'voters with `discover` | {};' },
-  'kontiki/src/library/look-up.ts': { lookUpTimeoutMs: 'a look-up of `discover` | {},' },
-  'kontiki/src/machines/state-record.ts': {
+  'kontiki/src/consensus/client/options.ts': { requestBytesMax: 'a command | {}, of which' },
+  'kontiki/src/api/open-server/discovery-options.ts': {
+    clusterSizeMax: 'voters with `discover` | {};',
+  },
+  'kontiki/src/api/runtime/look-up.ts': { lookUpTimeoutMs: 'a look-up of `discover` | {},' },
+  'kontiki/src/api/machines/state-record.ts': {
     encodedBytesMax: 'the result of `state()` | {} or',
     compressedBytesMax: 'and {} after compression',
   },
-  'kontiki/src/replica/snapshot-downloads.ts': {
+  'kontiki/src/consensus/replica/snapshot-downloads.ts': {
     openSnapshotsMax: 'backups that run at once | {};',
   },
-  'kontiki/src/state-machine/codecs.ts': {
+  'kontiki/src/consensus/state-machine/codecs.ts': {
     jsonDepthMax: 'the nesting of a JSON value | {} levels',
   },
-  'kontiki/src/state-machine/session-table.ts': {
+  'kontiki/src/consensus/state-machine/session-table.ts': {
     failureLengthMax: 'without `reason` | {} characters',
   },
-  'kontiki/src/store-api/channels/outbox.ts': {
+  'kontiki/src/store/channels/outbox.ts': {
     messageBytesMax: 'a message of a channel | {} of JSON',
     count: 'messages of one store object | {},',
   },
-  'kontiki/src/store-api/protocol/requests.ts': {
+  'kontiki/src/store/protocol/requests.ts': {
     requestBytesMax: 'such as a key with its value | {}.',
   },
-  'kontiki/src/store-api/locks/locks.ts': { namesMax: 'one call of `lock` | {} |' },
-  'kontiki/src/store-api/logins.ts': {
+  'kontiki/src/store/locks/locks.ts': { namesMax: 'one call of `lock` | {} |' },
+  'kontiki/src/store/access/logins.ts': {
     passwordLengthMax: 'bytes; {} characters;',
     failuresOfUserMax: 'at one server | {} per user',
     failuresOfAddressMax: 'and {} in all, per minute',
     waitingHashesMax: 'a password hash | {},',
     waitingHashesOfAddressMax: 'and {} per address',
   },
-  'kontiki/src/store-api/memory.ts': {
+  'kontiki/src/store/open-store/memory.ts': {
     baselineMemoryBytes: 'A busy server can need {} plus',
     memoryPerQuotaByte: 'plus {} times its quota',
     quotaBytesMin: '| less | {} |',
   },
-  'kontiki/src/store-api/queues/stored-errors.ts': {
+  'kontiki/src/store/queues/stored-errors.ts': {
     length: 'and its `errors` | {} characters',
     stackLength: 'of a failed job | {} characters',
   },
-  'kontiki/src/store-api/queues/settings.ts': {
+  'kontiki/src/store/queues/settings.ts': {
     nameBytesMax: 'the name of a job | 1 to {} bytes',
     progressBytesMax: "a job's progress | {} of JSON",
     valueBytesMax: 'an input; a result | {} of JSON',
@@ -63,33 +65,33 @@ export const limits: Readonly<Record<string, Readonly<Record<string, string>>>> 
     daysMax: 'and other times | {} days',
     concurrencyMax: 'of one worker | {} |',
   },
-  'kontiki/src/store-api/tasks/schedule.ts': { countedSlotsMax: '`MissedRunsError` counts | {} |' },
-  'kontiki/src/store-api/tasks/task-status.ts': {
+  'kontiki/src/store/tasks/schedule.ts': { countedSlotsMax: '`MissedRunsError` counts | {} |' },
+  'kontiki/src/store/tasks/task-status.ts': {
     textLengthMax: 'or error of a run | {} characters',
   },
-  'kontiki/src/store/access.ts': {
+  'kontiki/src/store/machine/access.ts': {
     accessItemsMax: 'permissions per role | {} each',
     textBytesMax: 'each end of a range | {} bytes',
     permissionKeyBytesMax: 'characters; {} bytes |',
   },
-  'kontiki/src/store/expiries.ts': {
+  'kontiki/src/store/machine/expiries.ts': {
     expiriesMax: 'keys that expire | {}.',
     expiryBytes: 'Each takes {} bytes of the quota',
   },
-  'kontiki/src/store/requests.ts': {
+  'kontiki/src/store/machine/requests.ts': {
     defaultOperationsMax: '| a transaction | {} conditions',
     firstQuotaBytes: 'from 8 GiB | {} |',
     transactionPartsMax: 'operations of a transaction | {} in all branches',
   },
-  'kontiki/src/store/store-machine.ts': {
+  'kontiki/src/store/machine/store-machine.ts': {
     messageBytesMax: '| an answer | {}.',
     bytesPerLease: 'Each lease takes {} bytes',
   },
-  'kontiki/src/store/transactions.ts': {
+  'kontiki/src/store/machine/transactions.ts': {
     rangesMax: 'the prefixes of a transaction | {},',
     extraReadKeysMax: "the store's keys plus {} |",
   },
-  'kontiki/src/transport/tcp-options.ts': {
+  'kontiki/src/cluster/transport/tcp-options.ts': {
     clientsMax: 'clients (`--clients-max`) | {},',
     evictAfterMs: 'has been idle for {}.',
     undecidedMax: 'that have sent nothing | {},',
@@ -98,7 +100,7 @@ export const limits: Readonly<Record<string, Readonly<Record<string, string>>>> 
     stallTimeoutMs: 'disconnects it after {} without progress',
     buffersBytesMax: 'and unread responses | {},',
   },
-  'kontiki/src/wire/client-codec.ts': { forwardedBytesMax: 'raise it up to {};' },
+  'kontiki/src/consensus/wire/client-codec.ts': { forwardedBytesMax: 'raise it up to {};' },
   'server/src/etcd-program/adjustments.ts': {
     largestRequestBytes: '`--watch-progress-notify-interval` | {};',
     intervalDaysMax: '; {} days | a warning',

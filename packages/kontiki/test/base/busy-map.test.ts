@@ -1,7 +1,7 @@
 /** A BusyMap behaves like a Map, also across the moves of its entries. */
 import { expect, test } from 'vitest'
+import { onAbort } from '../../src/api/calls/index.ts'
 import { BusyMap } from '../../src/base/busy-map.ts'
-import { onAbort } from '../../src/library/signals.ts'
 
 test.each([1, 7, 300])('a BusyMap of about %d entries equals a Map', (size) => {
   const [busy, plain] = [new BusyMap<number, number>(), new Map<number, number>()]

@@ -1,7 +1,7 @@
 /** The parts of a transfer overlap on a fast link, and go one at a time on a slow one. */
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { expect, test } from 'vitest'
-import { pipelined } from '../../src/calls/pipelined.ts'
+import { pipelined } from '../../src/api/calls/pipelined.ts'
 
 /** Sends twelve parts over a link that carries one at a time, in `msOf(part)`. */
 function transfer(msOf: (part: number) => number, failingPart = -1) {

@@ -1,7 +1,7 @@
 /** A client whose addresses lead to another cluster than before. */
 import { expect, test } from 'vitest'
-import { channelsOver, noticeClusterChange } from '../../src/client/index.ts'
-import { responseTo } from '../../src/wire/index.ts'
+import { channelsOver, noticeClusterChange } from '../../src/consensus/client/index.ts'
+import { responseTo } from '../../src/consensus/wire/index.ts'
 import { FakeCluster } from './fake-cluster.ts'
 import { type FakeServer, type Pending, TestClient, World } from './world.ts'
 

@@ -1,6 +1,6 @@
 /** Commands that wait for room in the congestion window. test/overload has whole clusters. */
 import { expect, test } from 'vitest'
-import { withBacklog } from '../../src/wire/index.ts'
+import { withBacklog } from '../../src/consensus/wire/index.ts'
 import { FakeCluster } from './fake-cluster.ts'
 import { type FakeServer, type Pending, World } from './world.ts'
 

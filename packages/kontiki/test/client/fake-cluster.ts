@@ -10,7 +10,7 @@ import {
   type Failure,
   type LeaderHint,
   responseTo,
-} from '../../src/wire/index.ts'
+} from '../../src/consensus/wire/index.ts'
 import type { FakeServer, Respond, World } from './world.ts'
 
 interface FakeSession {

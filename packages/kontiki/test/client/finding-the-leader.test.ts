@@ -3,7 +3,7 @@
  */
 import { describe, expect, test } from 'vitest'
 import { utf8Decode } from '../../src/base/bytes.ts'
-import { responseTo } from '../../src/wire/index.ts'
+import { responseTo } from '../../src/consensus/wire/index.ts'
 import { FakeCluster } from './fake-cluster.ts'
 import { type FakeServer, type Pending, World } from './world.ts'
 

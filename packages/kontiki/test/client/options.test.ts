@@ -1,6 +1,6 @@
 /** Options: the defaults are valid, and invalid values are named. */
 import { describe, expect, test } from 'vitest'
-import { clientOptions, defaultClientOptions } from '../../src/client/index.ts'
+import { clientOptions, defaultClientOptions } from '../../src/consensus/client/index.ts'
 
 describe('options of a client', () => {
   test('have valid defaults', () => {

@@ -1,7 +1,7 @@
 /** How operations end that do not succeed, and what the reported outcome guarantees. */
 import { describe, expect, test } from 'vitest'
 import { noAddress } from '../../src/base/server-address.ts'
-import { clientResponse, responseTo } from '../../src/wire/index.ts'
+import { clientResponse, responseTo } from '../../src/consensus/wire/index.ts'
 import { FakeCluster } from './fake-cluster.ts'
 import { type FakeServer, World } from './world.ts'
 

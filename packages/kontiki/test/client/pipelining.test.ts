@@ -4,7 +4,7 @@
  */
 import { describe, expect, test } from 'vitest'
 import { noBytes, utf8Decode } from '../../src/base/bytes.ts'
-import { clientResponse, responseTo } from '../../src/wire/index.ts'
+import { clientResponse, responseTo } from '../../src/consensus/wire/index.ts'
 import { FakeCluster } from './fake-cluster.ts'
 import { type FakeServer, World } from './world.ts'
 

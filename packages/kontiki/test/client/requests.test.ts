@@ -1,10 +1,10 @@
 /** Which attempt an answer belongs to. */
 import { describe, expect, test } from 'vitest'
 import { utf8Decode } from '../../src/base/bytes.ts'
-import { ClientOperation, OperationList } from '../../src/client/operation.ts'
-import { Requests } from '../../src/client/requests.ts'
-import type { ServerLink } from '../../src/client/server-link.ts'
-import { type ClientRequestMessage, responseTo } from '../../src/wire/index.ts'
+import { ClientOperation, OperationList } from '../../src/consensus/client/operation.ts'
+import { Requests } from '../../src/consensus/client/requests.ts'
+import type { ServerLink } from '../../src/consensus/client/server-link.ts'
+import { type ClientRequestMessage, responseTo } from '../../src/consensus/wire/index.ts'
 import { FakeCluster } from './fake-cluster.ts'
 import { type FakeServer, type Respond, World } from './world.ts'
 

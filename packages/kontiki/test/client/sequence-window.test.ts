@@ -1,7 +1,7 @@
 /** Sequence numbers compared with a plain set. */
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { SequenceWindow } from '../../src/client/sessions.ts'
+import { SequenceWindow } from '../../src/consensus/client/sessions.ts'
 
 test('the lowest unsettled number equals that of the plain set', () => {
   fc.assert(

@@ -1,6 +1,6 @@
 /** The session of a client: opened when needed, kept alive, and replaced only if that is safe. */
 import { describe, expect, test } from 'vitest'
-import type { ClientRequestMessage } from '../../src/wire/index.ts'
+import type { ClientRequestMessage } from '../../src/consensus/wire/index.ts'
 import { FakeCluster } from './fake-cluster.ts'
 import { type FakeServer, World } from './world.ts'
 

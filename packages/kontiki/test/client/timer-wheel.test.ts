@@ -1,7 +1,7 @@
 /** Many timers on one alarm: each rings once, never early, and at most one slot late. */
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { Alarm, TimerWheel } from '../../src/client/timer-wheel.ts'
+import { Alarm, TimerWheel } from '../../src/consensus/client/timer-wheel.ts'
 import { World } from './world.ts'
 
 const latenessMaxMs = 8

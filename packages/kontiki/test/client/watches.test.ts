@@ -1,7 +1,7 @@
 /** A client frees its watches on their servers, and keeps them out of the way of other calls. */
 import { expect, test } from 'vitest'
-import type { ClientOptions } from '../../src/client/index.ts'
-import { type Failure, responseTo, type WatchFlags } from '../../src/wire/index.ts'
+import type { ClientOptions } from '../../src/consensus/client/index.ts'
+import { type Failure, responseTo, type WatchFlags } from '../../src/consensus/wire/index.ts'
 import { FakeCluster } from './fake-cluster.ts'
 import { type FakeServer, World } from './world.ts'
 

@@ -11,15 +11,20 @@ import {
   channelsOver,
   clientOptions,
   type ResultOf,
-} from '../../src/client/index.ts'
-import type { Clock, Connection, ConnectionEvents, Dialer } from '../../src/ports/index.ts'
+} from '../../src/consensus/client/index.ts'
+import type {
+  Clock,
+  Connection,
+  ConnectionEvents,
+  Dialer,
+} from '../../src/consensus/ports/index.ts'
 import {
   type ClientMethod,
   type ClientRequestMessage,
   type ClientResponseMessage,
   decodeEnvelope,
   encodeClientMessage,
-} from '../../src/wire/index.ts'
+} from '../../src/consensus/wire/index.ts'
 
 interface Task {
   readonly at: number

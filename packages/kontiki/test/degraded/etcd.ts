@@ -1,5 +1,5 @@
 /** Calls the handlers of etcd's API without a port, so that they also run in simulated time. */
-import { memberOf, RunningStore } from 'kontiki/internal/store-api'
+import { memberOf, RunningStore } from 'kontiki/internal/store/open-store/index.js'
 import { decode, encode } from '../../../server/src/etcd/protocol/messages.ts'
 import { EtcdBackend } from '../../../server/src/etcd/services/backend.ts'
 import { keyValueMethods } from '../../../server/src/etcd/services/key-values.ts'

@@ -1,7 +1,7 @@
 /** The instances of a service with a store, a state machine and a database: simulated or real. */
 import * as sqlite from '@kontiki/sqlite'
 import * as kontiki from 'kontiki'
-import { reportServer } from 'kontiki/internal/library'
+import { reportServer } from 'kontiki/internal/api/runtime/index.js'
 import { expect } from 'vitest'
 
 export const limits = { quotaBytes: 2 ** 21, timeoutMs: 10_000 }

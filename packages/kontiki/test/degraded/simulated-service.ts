@@ -1,15 +1,15 @@
 /** A service in simulated time, whose members can freeze, and whose disks can fill. */
 import { type Admin, jsonCodec } from 'kontiki'
+import { bytesCodecs } from 'kontiki/internal/api/calls/index.js'
 import { Random } from 'kontiki/internal/base/random.js'
-import { bytesCodecs } from 'kontiki/internal/library'
-import { runnerOf } from 'kontiki/internal/state-machine'
+import { runnerOf } from 'kontiki/internal/consensus/state-machine/index.js'
 import {
   MemberStore,
   memberMachine,
-  requestBytesMax,
   Store,
   storeServerSettings,
-} from 'kontiki/internal/store-api'
+} from 'kontiki/internal/store/open-store/index.js'
+import { requestBytesMax } from 'kontiki/internal/store/protocol/index.js'
 import { onTestFinished } from 'vitest'
 import {
   type GivenParts,
@@ -27,8 +27,8 @@ import {
   untrackedWaits,
 } from '../../../testing/src/simulated-program.ts'
 import { isUsingFiles } from '../../../testing/src/simulated-time.ts'
-import { type ServerPlan, serverPlan } from '../../src/library/options.ts'
-import { Cluster } from '../library/simulated.ts'
+import { type ServerPlan, serverPlan } from '../../src/api/open-server/options.ts'
+import { Cluster } from '../api/simulated.ts'
 import { type Caller, limits, type Member, machinesOf, Service, type Start } from './service.ts'
 
 const { timeoutMs, quotaBytes } = limits

@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { onTestFinished, type TestContext } from 'vitest'
 import { directory } from '../../../../test/harness/built-stores.ts'
 import { SmallDisk } from '../../../../test/harness/small-disk.ts'
-import { freezeThread, writeModule } from '../link/modules.ts'
+import { freezeThread, writeModule } from '../worker-link/modules.ts'
 import { RealService } from './real-service.ts'
 import { machinesOf } from './service.ts'
 

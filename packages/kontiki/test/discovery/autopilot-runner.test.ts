@@ -1,8 +1,8 @@
 /** When a leader carries out a decision about its members. */
 import { expect, test } from 'vitest'
-import { AutopilotRunner } from '../../src/discovery/autopilot-runner.ts'
-import { emptyConfiguration } from '../../src/raft/index.ts'
-import type { Replica } from '../../src/replica/index.ts'
+import { AutopilotRunner } from '../../src/cluster/discovery/autopilot-runner.ts'
+import { emptyConfiguration } from '../../src/consensus/raft/index.ts'
+import type { Replica } from '../../src/consensus/replica/index.ts'
 import { info } from './instance-info.ts'
 
 test.for([

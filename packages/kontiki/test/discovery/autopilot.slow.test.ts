@@ -1,9 +1,9 @@
 /** The leader's plan, for all small arrangements of members and addresses. */
 import { expect, test } from 'vitest'
-import { blockedSteps, nextDecision, readinessFor } from '../../src/discovery/autopilot.ts'
-import type { AutopilotInput } from '../../src/discovery/member-health.ts'
-import type { InstanceInfo } from '../../src/discovery/messages.ts'
-import type { AdminQuestion, Member } from '../../src/wire/index.ts'
+import { blockedSteps, nextDecision, readinessFor } from '../../src/cluster/discovery/autopilot.ts'
+import type { AutopilotInput } from '../../src/cluster/discovery/member-health.ts'
+import type { InstanceInfo } from '../../src/cluster/discovery/messages.ts'
+import type { AdminQuestion, Member } from '../../src/consensus/wire/index.ts'
 import { info } from './instance-info.ts'
 
 /** With `FULL=1`, the arrangements have one more instance, and take minutes. */

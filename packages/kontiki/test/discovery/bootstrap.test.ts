@@ -4,8 +4,8 @@ import {
   type BootstrapInput,
   nextBootstrapStep,
   type ProbeResult,
-} from '../../src/discovery/bootstrap.ts'
-import type { InstanceInfo } from '../../src/discovery/messages.ts'
+} from '../../src/cluster/discovery/bootstrap.ts'
+import type { InstanceInfo } from '../../src/cluster/discovery/messages.ts'
 import { info, seen, silent } from './instance-info.ts'
 
 const restored = { backup: 'one', hasMetCluster: true }

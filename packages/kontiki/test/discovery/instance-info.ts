@@ -1,6 +1,6 @@
 /** Reports of instances, for the tests of discovery's decisions. */
-import type { ProbeResult } from '../../src/discovery/bootstrap.ts'
-import type { InstanceInfo } from '../../src/discovery/messages.ts'
+import type { ProbeResult } from '../../src/cluster/discovery/bootstrap.ts'
+import type { InstanceInfo } from '../../src/cluster/discovery/messages.ts'
 
 export function info(incarnation: number, changes: Partial<InstanceInfo> = {}): InstanceInfo {
   return {

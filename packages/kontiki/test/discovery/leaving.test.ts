@@ -1,8 +1,8 @@
 /** How long a closing voter waits for the hand-over of its vote. */
 import { expect, test } from 'vitest'
-import { DepartureWait } from '../../src/discovery/leaving.ts'
-import type { Readiness } from '../../src/discovery/messages.ts'
-import { makeConfiguration, type RaftState } from '../../src/raft/index.ts'
+import { DepartureWait } from '../../src/cluster/discovery/leaving.ts'
+import type { Readiness } from '../../src/cluster/discovery/messages.ts'
+import { makeConfiguration, type RaftState } from '../../src/consensus/raft/index.ts'
 
 /** Returns the time at which the wait ends, with this report of the leader at each time. */
 function waitedMs(

@@ -1,6 +1,6 @@
 /** When an instance changes the address that it reports for itself. */
 import { expect, test } from 'vitest'
-import { OwnAddress } from '../../src/discovery/own-address.ts'
+import { OwnAddress } from '../../src/cluster/discovery/own-address.ts'
 
 function start() {
   const host = { now: 0, address: 'docker:1', candidates: ['docker:1', 'v4:1', 'v6:1'] }

@@ -1,10 +1,10 @@
 /** Which addresses an instance probes, what it makes of the responses, and what it forgets. */
 import { expect, test } from 'vitest'
-import type { ChannelEvents } from '../../src/client/index.ts'
-import { Contacts } from '../../src/discovery/contacts.ts'
-import { parseProbe, parseProbeResponse } from '../../src/discovery/messages.ts'
-import { AddressSearch } from '../../src/discovery/search.ts'
-import { requestOf, responseTo } from '../../src/wire/index.ts'
+import { Contacts } from '../../src/cluster/discovery/contacts.ts'
+import { parseProbe, parseProbeResponse } from '../../src/cluster/discovery/messages.ts'
+import { AddressSearch } from '../../src/cluster/discovery/search.ts'
+import type { ChannelEvents } from '../../src/consensus/client/index.ts'
+import { requestOf, responseTo } from '../../src/consensus/wire/index.ts'
 import { info } from './instance-info.ts'
 
 function start() {

@@ -2,10 +2,10 @@
 import { expect, test } from 'vitest'
 import { Instances } from '../../../../test/harness/instances.ts'
 import { startNameServer } from '../../../../test/harness/name-server.ts'
+import { rankHosts } from '../../src/api/open-server/discovery-options.ts'
+import { addressSource } from '../../src/api/runtime/look-up.ts'
+import { searchNames } from '../../src/api/runtime/look-up-dns.ts'
 import { openClient, openStore, type StoreSettings } from '../../src/index.ts'
-import { rankHosts } from '../../src/library/discovery-options.ts'
-import { addressSource } from '../../src/library/look-up.ts'
-import { searchNames } from '../../src/library/look-up-dns.ts'
 
 test('a store with only a directory is alone, has no port, and keeps its name', async () => {
   const settings = { dataDir: new Instances().path('a'), segmentBytes: 64 * 1024 }

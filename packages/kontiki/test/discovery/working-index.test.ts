@@ -1,7 +1,7 @@
 /** The index that a leader reports to a voter that may stop waiting for missing voters. */
 import { expect, test } from 'vitest'
-import { readinessFor } from '../../src/discovery/autopilot.ts'
-import type { Member } from '../../src/wire/index.ts'
+import { readinessFor } from '../../src/cluster/discovery/autopilot.ts'
+import type { Member } from '../../src/consensus/wire/index.ts'
 import { info } from './instance-info.ts'
 
 /** Returns the report for the first member. By default, each is a voter that stores index 9. */

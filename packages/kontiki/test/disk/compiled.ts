@@ -9,10 +9,11 @@ import { fileURLToPath } from 'node:url'
 import { transformSync } from 'rolldown/utils'
 
 const root = fileURLToPath(new URL('../../src', import.meta.url))
+const folders = ['base', 'consensus/raft', 'consensus/ports', 'consensus/storage', 'cluster/disk']
 
 export interface Compiled {
   /**
-   * Writes a script next to the folders, from which it can import './disk/index.js' and the like.
+   * Writes a script next to the folders, from which it can import './cluster/disk/index.js'.
    */
   script(name: string, text: string): string
   remove(): void
@@ -21,8 +22,8 @@ export interface Compiled {
 export function compile(): Compiled {
   const out = mkdtempSync(join(tmpdir(), 'kontiki-compiled-'))
   writeFileSync(join(out, 'package.json'), '{ "type": "module" }')
-  for (const folder of ['base', 'raft', 'ports', 'storage', 'disk']) {
-    mkdirSync(join(out, folder))
+  for (const folder of folders) {
+    mkdirSync(join(out, folder), { recursive: true })
     for (const name of readdirSync(join(root, folder))) {
       if (!name.endsWith('.ts')) continue
       const { code } = transformSync(name, readFileSync(join(root, folder, name), 'utf8'), {

@@ -9,7 +9,7 @@ import { join } from 'node:path'
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { Program } from '../../../../test/harness/running.ts'
 import { requireLinux } from '../../../../test/harness/systems.ts'
-import { DirectoryError, type DirectoryLock, lockDirectory } from '../../src/disk/index.ts'
+import { DirectoryError, type DirectoryLock, lockDirectory } from '../../src/cluster/disk/index.ts'
 import { type Compiled, compile } from './compiled.ts'
 
 let compiled: Compiled
@@ -22,7 +22,7 @@ beforeAll(() => {
   compiled = compile()
   holderScript = compiled.script(
     'holder.js',
-    `import { lockDirectory } from './disk/index.js'
+    `import { lockDirectory } from './cluster/disk/index.js'
     const [path, socket, then] = process.argv.slice(2)
     await lockDirectory(path, socket === 'default' ? {} : { socket })
     console.log('locked')
@@ -33,7 +33,7 @@ beforeAll(() => {
   rivalScript = compiled.script(
     'rival.js',
     `import { openSync, closeSync, unlinkSync } from 'node:fs'
-    import { lockDirectory } from './disk/index.js'
+    import { lockDirectory } from './cluster/disk/index.js'
     const [path, socket, rounds] = process.argv.slice(2)
     let held = 0
     const end = Date.now() + 15000
@@ -168,7 +168,7 @@ test('off Linux, a long path is reached through a link that is removed again', a
   const script = compiled.script(
     'mac.js',
     `import { readdirSync } from 'node:fs'
-    import { lockDirectory } from './disk/index.js'
+    import { lockDirectory } from './cluster/disk/index.js'
     Object.defineProperty(process, 'platform', { value: 'darwin' })
     process.env.TMPDIR = process.argv[3]
     await lockDirectory(process.argv[2])
@@ -183,7 +183,7 @@ test('a file system that cannot change the mode of a socket can be locked', asyn
     'shared-folder.js',
     `import fs from 'node:fs'
     import { syncBuiltinESMExports } from 'node:module'
-    import { lockDirectory } from './disk/index.js'
+    import { lockDirectory } from './cluster/disk/index.js'
     fs.chmodSync = () => { throw Object.assign(new Error('invalid'), { code: 'EINVAL' }) }
     syncBuiltinESMExports()
     await lockDirectory(process.argv[2])

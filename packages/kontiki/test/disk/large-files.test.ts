@@ -4,7 +4,11 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { waitFor } from '../../../../test/harness/waiting.ts'
-import { type FileSystem, NodeReadFile, NodeTemporaryFile } from '../../src/disk/node-file.ts'
+import {
+  type FileSystem,
+  NodeReadFile,
+  NodeTemporaryFile,
+} from '../../src/cluster/disk/node-file.ts'
 
 test('large snapshots are closed in the thread pool, by writer and reader', async () => {
   const folder = fs.mkdtempSync(join(tmpdir(), 'kontiki-large-'))

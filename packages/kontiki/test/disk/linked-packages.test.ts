@@ -4,7 +4,7 @@ import { createRequire } from 'node:module'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
-import { lockDirectory } from '../../src/disk/index.ts'
+import { lockDirectory } from '../../src/cluster/disk/index.ts'
 
 test('after a lock is released, a linked module resolves to its real path', async ({ skip }) => {
   skip(process.platform === 'win32', 'the lock is no socket file there, and Wine has no links')

@@ -13,8 +13,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { crc32 } from 'node:zlib'
 import { expect, onTestFinished, test } from 'vitest'
-import { NodeDisk } from '../../src/disk/index.ts'
-import { mayBeLiveCopy, SmallFiles, writeCommitted } from '../../src/storage/index.ts'
+import { NodeDisk } from '../../src/cluster/disk/index.ts'
+import { mayBeLiveCopy, SmallFiles, writeCommitted } from '../../src/consensus/storage/index.ts'
 
 const segment = 'segment-0000000001.log'
 

@@ -2,7 +2,7 @@
 import { once } from 'node:events'
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net'
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { admitClient, newSecrets, verifyHolder } from '../../src/disk/lock-pipe.ts'
+import { admitClient, newSecrets, verifyHolder } from '../../src/cluster/disk/lock-pipe.ts'
 
 const secrets = newSecrets()
 

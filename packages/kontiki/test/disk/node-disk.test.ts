@@ -3,9 +3,9 @@ import * as fs from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import { NodeDisk } from '../../src/disk/index.ts'
-import type { FileSystem } from '../../src/disk/node-file.ts'
-import type { DiskFile } from '../../src/ports/index.ts'
+import { NodeDisk } from '../../src/cluster/disk/index.ts'
+import type { FileSystem } from '../../src/cluster/disk/node-file.ts'
+import type { DiskFile } from '../../src/consensus/ports/index.ts'
 import { traced } from './traced.ts'
 
 type Done = (error: Error) => void

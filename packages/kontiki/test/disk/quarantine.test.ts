@@ -3,8 +3,8 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
-import { NodeDisk } from '../../src/disk/index.ts'
-import { quarantineSnapshots } from '../../src/storage/index.ts'
+import { NodeDisk } from '../../src/cluster/disk/index.ts'
+import { quarantineSnapshots } from '../../src/consensus/storage/index.ts'
 import { traced } from './traced.ts'
 
 test('each new name is synced before the next file is quarantined', () => {

@@ -7,9 +7,9 @@ import { afterAll, afterEach, beforeAll, beforeEach, expect, test } from 'vitest
 import { Program } from '../../../../test/harness/running.ts'
 import { requireLinux } from '../../../../test/harness/systems.ts'
 import { Random } from '../../src/base/random.ts'
-import { NodeDisk } from '../../src/disk/index.ts'
-import type { Recovered } from '../../src/ports/index.ts'
-import { openSegmentedLog } from '../../src/storage/index.ts'
+import { NodeDisk } from '../../src/cluster/disk/index.ts'
+import type { Recovered } from '../../src/consensus/ports/index.ts'
+import { openSegmentedLog } from '../../src/consensus/storage/index.ts'
 import { checksum, identity } from '../storage/harness.ts'
 import { type Compiled, compile } from './compiled.ts'
 
@@ -25,8 +25,8 @@ beforeAll(() => {
     'saver.js',
     `import { writeSync } from 'node:fs'
     import { crc32 } from 'node:zlib'
-    import { NodeDisk } from './disk/index.js'
-    import { openSegmentedLog } from './storage/index.js'
+    import { NodeDisk } from './cluster/disk/index.js'
+    import { openSegmentedLog } from './consensus/storage/index.js'
     import { Random } from './base/random.js'
     const [path, segmentBytes, entryBytes] = process.argv.slice(2)
     const log = openSegmentedLog(new NodeDisk(path), {

@@ -3,10 +3,10 @@ import * as fs from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { NodeDisk } from '../../src/disk/index.ts'
-import type { FileSystem } from '../../src/disk/node-file.ts'
-import { withSpareDescriptors } from '../../src/disk/spare-descriptors.ts'
-import type { DiskFile } from '../../src/ports/index.ts'
+import { NodeDisk } from '../../src/cluster/disk/index.ts'
+import type { FileSystem } from '../../src/cluster/disk/node-file.ts'
+import { withSpareDescriptors } from '../../src/cluster/disk/spare-descriptors.ts'
+import type { DiskFile } from '../../src/consensus/ports/index.ts'
 
 let directory: string
 

@@ -7,9 +7,9 @@ import { join } from 'node:path'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { Program, runNode } from '../../../../test/harness/running.ts'
 import { requireLinux } from '../../../../test/harness/systems.ts'
-import { retryWhileInUse } from '../../src/disk/durable-names.ts'
-import { lockDirectory, lockSockets, removePath } from '../../src/disk/index.ts'
-import { cgroupBytes, mayHaveFullBacklog } from '../../src/disk/system.ts'
+import { retryWhileInUse } from '../../src/cluster/disk/durable-names.ts'
+import { lockDirectory, lockSockets, removePath } from '../../src/cluster/disk/index.ts'
+import { cgroupBytes, mayHaveFullBacklog } from '../../src/cluster/disk/system.ts'
 
 const entry = new URL('../../dist/index.js', import.meta.url)
 

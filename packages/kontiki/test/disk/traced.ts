@@ -1,6 +1,6 @@
 /** Records the system calls of a disk, and can replace some of them. */
 import * as fs from 'node:fs'
-import type { FileSystem } from '../../src/disk/node-file.ts'
+import type { FileSystem } from '../../src/cluster/disk/node-file.ts'
 
 /** node:fs with a list of calls and their files: files by name, directories as '.'. */
 export function traced(

@@ -2,7 +2,7 @@
 import { homedir } from 'node:os'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { decodeText, userPath } from '../../src/disk/index.ts'
+import { decodeText, userPath } from '../../src/cluster/disk/index.ts'
 
 const clean = '# Zürich 🛶\nid: a\n\nlog: json\n'
 

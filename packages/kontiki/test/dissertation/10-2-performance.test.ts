@@ -3,7 +3,7 @@
  * operations may overlap, and what limits them.
  */
 import { describe, expect, test } from 'vitest'
-import type { AppendEntriesRequest } from '../../src/raft/index.ts'
+import type { AppendEntriesRequest } from '../../src/consensus/raft/index.ts'
 import { Bench } from '../raft/harness.ts'
 import { accepted, appendEntries, coverOf, refused } from '../raft/messages.ts'
 

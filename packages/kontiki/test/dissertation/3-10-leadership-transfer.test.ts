@@ -4,7 +4,7 @@
  * and accepts requests again.
  */
 import { describe, expect, test } from 'vitest'
-import { timeoutNowRequest } from '../../src/raft/index.ts'
+import { timeoutNowRequest } from '../../src/consensus/raft/index.ts'
 import { Bench, type BenchSetup } from '../raft/harness.ts'
 import { accepted, acceptedBy, appendEntries, requestVote, vote } from '../raft/messages.ts'
 

@@ -4,7 +4,7 @@
  */
 import { describe, expect, test } from 'vitest'
 import { utf8Decode } from '../../src/base/bytes.ts'
-import type { AppendEntriesRequest, Peer } from '../../src/raft/index.ts'
+import type { AppendEntriesRequest, Peer } from '../../src/consensus/raft/index.ts'
 import { Bench } from '../raft/harness.ts'
 import { accepted, appendEntries, coverOf, refused } from '../raft/messages.ts'
 

@@ -3,7 +3,7 @@
  * counting, and all entries before them with them. Figure 3.7 is replayed with both of its endings.
  */
 import { describe, expect, test } from 'vitest'
-import type { AppendEntriesRequest } from '../../src/raft/index.ts'
+import type { AppendEntriesRequest } from '../../src/consensus/raft/index.ts'
 import { Cluster } from '../raft/cluster.ts'
 import { Bench } from '../raft/harness.ts'
 import { accepted } from '../raft/messages.ts'

@@ -3,7 +3,7 @@
  * repeated request does no harm.
  */
 import { describe, expect, test } from 'vitest'
-import { describeMessage } from '../../src/raft/index.ts'
+import { describeMessage } from '../../src/consensus/raft/index.ts'
 import { Bench } from '../raft/harness.ts'
 import { accepted, appendEntries, requestVote, vote } from '../raft/messages.ts'
 

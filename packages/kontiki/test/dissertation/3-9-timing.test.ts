@@ -4,7 +4,7 @@
  */
 import { describe, expect, test } from 'vitest'
 import { OptionError } from '../../src/base/options.ts'
-import { defaultOptions, raftOptions } from '../../src/raft/index.ts'
+import { defaultOptions, raftOptions } from '../../src/consensus/raft/index.ts'
 import { Cluster } from '../raft/cluster.ts'
 import { Bench } from '../raft/harness.ts'
 import { accepted, appendEntries } from '../raft/messages.ts'

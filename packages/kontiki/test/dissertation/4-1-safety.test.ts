@@ -4,7 +4,7 @@
  */
 import { describe, expect, test } from 'vitest'
 import { configurationEntry } from '../../../../test/harness/configurations.ts'
-import { emptyConfiguration } from '../../src/raft/index.ts'
+import { emptyConfiguration } from '../../src/consensus/raft/index.ts'
 import { beat, configurationAt, lastRefusal, settled } from '../raft/changing.ts'
 import { Cluster } from '../raft/cluster.ts'
 import { Bench } from '../raft/harness.ts'

@@ -3,7 +3,7 @@
  * (§4.2.1), and servers that were removed do not disturb (§4.2.2, §4.2.3).
  */
 import { describe, expect, test } from 'vitest'
-import { describeNotice } from '../../src/raft/index.ts'
+import { describeNotice } from '../../src/consensus/raft/index.ts'
 import { beat, configurationAt, lastRefusal, settled } from '../raft/changing.ts'
 import type { Cluster } from '../raft/cluster.ts'
 

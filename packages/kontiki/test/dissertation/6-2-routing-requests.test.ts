@@ -3,7 +3,7 @@
  * that reaches no majority steps down.
  */
 import { describe, expect, test } from 'vitest'
-import { timeoutNowRequest } from '../../src/raft/index.ts'
+import { timeoutNowRequest } from '../../src/consensus/raft/index.ts'
 import { Bench, type BenchSetup } from '../raft/harness.ts'
 import { accepted, appendEntries, bare, refused } from '../raft/messages.ts'
 

@@ -3,7 +3,7 @@
  * wrong without it. The core only answers how far a server must have applied; the driver reads.
  */
 import { describe, expect, test } from 'vitest'
-import { readIndexRequest, readIndexResponse } from '../../src/raft/index.ts'
+import { readIndexRequest, readIndexResponse } from '../../src/consensus/raft/index.ts'
 import { Bench, type BenchSetup } from '../raft/harness.ts'
 import { accepted, acceptedBy, appendEntries, bare, refused } from '../raft/messages.ts'
 

@@ -3,7 +3,7 @@
  * if it could win, and asking for pre-votes does not change the state of the others.
  */
 import { describe, expect, test } from 'vitest'
-import { preVoteRequest } from '../../src/raft/index.ts'
+import { preVoteRequest } from '../../src/consensus/raft/index.ts'
 import { Bench, type BenchSetup } from '../raft/harness.ts'
 import { accepted, appendEntries, preVote, requestVote, vote } from '../raft/messages.ts'
 

@@ -3,8 +3,8 @@
  * leader holds commands meanwhile.
  */
 import { expect, test, vi } from 'vitest'
-import { Activator } from '../../src/host/activation.ts'
-import { clientQueryRequest, clientRequest, requestOf } from '../../src/wire/index.ts'
+import { Activator } from '../../src/cluster/host/activation.ts'
+import { clientQueryRequest, clientRequest, requestOf } from '../../src/consensus/wire/index.ts'
 import { Bench } from '../raft/harness.ts'
 import { appendEntries } from '../raft/messages.ts'
 

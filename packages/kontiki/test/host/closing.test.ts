@@ -1,6 +1,6 @@
 /** The steps of a closing member depend on the other members, and on a successor on its host. */
 import { expect, test } from 'vitest'
-import { prepareToClose } from '../../src/host/closing.ts'
+import { prepareToClose } from '../../src/cluster/host/closing.ts'
 
 interface Situation {
   readonly hasDiscovery?: boolean

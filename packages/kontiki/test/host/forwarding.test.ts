@@ -1,14 +1,14 @@
 /** A follower answers its forwarded calls from the receipts of leaders that replace each other. */
 import { expect, test } from 'vitest'
 import { Random } from '../../src/base/random.ts'
-import { Forwarding } from '../../src/host/forwarding.ts'
-import type { Entry } from '../../src/raft/index.ts'
-import type { Replica } from '../../src/replica/index.ts'
+import { Forwarding } from '../../src/cluster/host/forwarding.ts'
+import type { Entry } from '../../src/consensus/raft/index.ts'
+import type { Replica } from '../../src/consensus/replica/index.ts'
 import {
   type ClientRequestMessage,
   clientQueryRequest,
   clientRequest,
-} from '../../src/wire/index.ts'
+} from '../../src/consensus/wire/index.ts'
 import { Bench } from '../raft/harness.ts'
 import { appendEntries } from '../raft/messages.ts'
 

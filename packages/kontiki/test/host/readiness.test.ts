@@ -1,7 +1,7 @@
 /** For which members that are not current `ready` waits. */
 import { expect, test } from 'vitest'
-import { whyNotReady } from '../../src/host/readiness.ts'
-import type { ServerStatus } from '../../src/replica/index.ts'
+import { whyNotReady } from '../../src/cluster/host/readiness.ts'
+import type { ServerStatus } from '../../src/consensus/replica/index.ts'
 
 const notCurrent = 'it has not caught up'
 

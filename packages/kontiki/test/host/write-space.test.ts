@@ -1,9 +1,9 @@
 /** Full disks that keep a cluster from writing: the refusals, the status and the warnings. */
 import { expect, test } from 'vitest'
-import { WriteSpace } from '../../src/host/write-space.ts'
-import { configuration } from '../../src/raft/index.ts'
-import { clientRequest } from '../../src/wire/index.ts'
-import { Ledgers } from '../library/simulated-ledgers.ts'
+import { WriteSpace } from '../../src/cluster/host/write-space.ts'
+import { configuration } from '../../src/consensus/raft/index.ts'
+import { clientRequest } from '../../src/consensus/wire/index.ts'
+import { Ledgers } from '../api/simulated-ledgers.ts'
 
 /** The leader a, whose followers b and c lack its last entry. */
 function leader() {

@@ -1,8 +1,8 @@
 /** Which servers may connect to a member, or to a server that joins. */
 import { expect, test } from 'vitest'
-import { ClusterIdentity } from '../../src/member/cluster-identity.ts'
-import { noBoot, type ServerIdentity } from '../../src/ports/index.ts'
-import { configuration } from '../../src/raft/index.ts'
+import { ClusterIdentity } from '../../src/cluster/member/cluster-identity.ts'
+import { noBoot, type ServerIdentity } from '../../src/consensus/ports/index.ts'
+import { configuration } from '../../src/consensus/raft/index.ts'
 
 /** Server a: a member that has committed configuration 5, one with an empty log, or a new one. */
 function identityOf(kind: 'member' | 'emptied' | 'joining'): ClusterIdentity {

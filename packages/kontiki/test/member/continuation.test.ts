@@ -1,8 +1,8 @@
 /** The index and revision at which a cluster from old data continues. */
 import { expect, test } from 'vitest'
-import { indexAfterRestore } from '../../src/member/index.ts'
-import { IndexSkip } from '../../src/member/skip.ts'
-import { encodeConfiguration, entry, makeConfiguration } from '../../src/raft/index.ts'
+import { indexAfterRestore } from '../../src/cluster/member/index.ts'
+import { IndexSkip } from '../../src/cluster/member/skip.ts'
+import { encodeConfiguration, entry, makeConfiguration } from '../../src/consensus/raft/index.ts'
 
 const now = Date.UTC(2027, 0, 1)
 

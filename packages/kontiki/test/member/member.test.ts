@@ -2,15 +2,15 @@
 import { expect, test } from 'vitest'
 import { crc32 } from '../../src/base/crc32.ts'
 import { Random } from '../../src/base/random.ts'
-import { ClusterMember } from '../../src/member/index.ts'
-import { type Hello, noBoot, type ServerConnection } from '../../src/ports/index.ts'
-import { CommandLog } from '../../src/state-machine/index.ts'
-import { type ClusterRecord, MemoryStorage } from '../../src/storage/index.ts'
+import { ClusterMember } from '../../src/cluster/member/index.ts'
+import { type Hello, noBoot, type ServerConnection } from '../../src/consensus/ports/index.ts'
+import { CommandLog } from '../../src/consensus/state-machine/index.ts'
+import { type ClusterRecord, MemoryStorage } from '../../src/consensus/storage/index.ts'
 import type {
   ClientRequestMessage,
   ClientResponseMessage,
   ObservedAnswer,
-} from '../../src/wire/index.ts'
+} from '../../src/consensus/wire/index.ts'
 import { FakeClock } from '../replica/fakes.ts'
 
 /** A member with its storage in memory, and a record of its connections. */

@@ -1,6 +1,6 @@
 /** Which of several addresses of a server is used. */
 import { expect, test } from 'vitest'
-import { PeerAddresses } from '../../src/member/peer-addresses.ts'
+import { PeerAddresses } from '../../src/cluster/member/peer-addresses.ts'
 
 function book(given: Readonly<Record<string, string>>): {
   readonly moves: string[]

@@ -1,6 +1,6 @@
 /** A link whose peer is no longer expected, with a dialer that the test controls. */
 import { expect, test } from 'vitest'
-import { PeerLink } from '../../src/member/peer-link.ts'
+import { PeerLink } from '../../src/cluster/member/peer-link.ts'
 
 test.each([
   ['founding', ['closed'], 2],

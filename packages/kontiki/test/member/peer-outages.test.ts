@@ -1,8 +1,12 @@
 /** What the transport reports when the connections with a peer end. */
 import { expect, test } from 'vitest'
-import { PeerTransport } from '../../src/member/peer-transport.ts'
-import { noBoot, type ServerConnectionEvents, type ServerIdentity } from '../../src/ports/index.ts'
-import { ConnectionError } from '../../src/transport/index.ts'
+import { PeerTransport } from '../../src/cluster/member/peer-transport.ts'
+import { ConnectionError } from '../../src/cluster/transport/index.ts'
+import {
+  noBoot,
+  type ServerConnectionEvents,
+  type ServerIdentity,
+} from '../../src/consensus/ports/index.ts'
 
 const nothing = (): void => {}
 const ends = { close: nothing, refuse: nothing, abandon: nothing }

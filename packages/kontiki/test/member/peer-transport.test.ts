@@ -1,13 +1,13 @@
 /** What a server reports about refused and closed connections, over simulated connections. */
 import { expect, test, vi } from 'vitest'
-import { PeerTransport } from '../../src/member/peer-transport.ts'
+import { PeerTransport } from '../../src/cluster/member/peer-transport.ts'
 import {
   type Hello,
   noBoot,
   type ServerConnection,
   type ServerConnectionEvents,
   type ServerIdentity,
-} from '../../src/ports/index.ts'
+} from '../../src/consensus/ports/index.ts'
 
 function identity(serverId: string): ServerIdentity {
   const rest = { committedConfigurationIndex: 0, isCurrentMember: true, boot: noBoot }

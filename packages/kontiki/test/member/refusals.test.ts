@@ -1,7 +1,7 @@
 /** The log lines and the status about rejected servers. */
 import { expect, test } from 'vitest'
-import type { RefusedServer } from '../../src/member/index.ts'
-import { Refusals } from '../../src/member/refusals.ts'
+import type { RefusedServer } from '../../src/cluster/member/index.ts'
+import { Refusals } from '../../src/cluster/member/refusals.ts'
 
 function refusal(peer: string): RefusedServer {
   const why = { code: 'NOT_MEMBER', text: `${peer} is not a member` }

@@ -1,10 +1,10 @@
 /** Which failures of a replica begin a repair. All others stop the server. */
 import { expect, test } from 'vitest'
-import type { MemberParts } from '../../src/member/parts.ts'
-import { Repairs } from '../../src/member/repairs.ts'
-import type { Replica } from '../../src/replica/index.ts'
-import { lostFiles, UnusableFiles } from '../../src/state-machine/index.ts'
-import { StorageError } from '../../src/storage/index.ts'
+import type { MemberParts } from '../../src/cluster/member/parts.ts'
+import { Repairs } from '../../src/cluster/member/repairs.ts'
+import type { Replica } from '../../src/consensus/replica/index.ts'
+import { lostFiles, UnusableFiles } from '../../src/consensus/state-machine/index.ts'
+import { StorageError } from '../../src/consensus/storage/index.ts'
 import { Bench } from '../raft/harness.ts'
 
 const segment = 'segment-0000000001.log'

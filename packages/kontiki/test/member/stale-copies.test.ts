@@ -1,8 +1,8 @@
 /** Stale data directories of a learner, whose incarnation is not in the configuration. */
 import { expect, test } from 'vitest'
-import { StaleCopyDetector } from '../../src/member/admission.ts'
-import type { ServerIdentity } from '../../src/ports/index.ts'
-import type { AcknowledgedState } from '../../src/raft/index.ts'
+import { StaleCopyDetector } from '../../src/cluster/member/admission.ts'
+import type { ServerIdentity } from '../../src/consensus/ports/index.ts'
+import type { AcknowledgedState } from '../../src/consensus/raft/index.ts'
 
 function hello(incarnation: number, start: number, lastIndex: number): ServerIdentity {
   const boot = { start, startId: start, term: 1, lastIndex, rebuildTerm: 0 }

@@ -1,14 +1,14 @@
 /** Three members with default settings in simulated time, whose state machine takes CPU time. */
 import { defineMachine, jsonCodec } from 'kontiki'
+import { bytesCodecs } from 'kontiki/internal/api/calls/index.js'
 import { Random } from 'kontiki/internal/base/random.js'
-import { bytesCodecs } from 'kontiki/internal/library'
 import {
   MemberStore,
   memberMachine,
-  requestBytesMax,
   Store,
   storeServerSettings,
-} from 'kontiki/internal/store-api'
+} from 'kontiki/internal/store/open-store/index.js'
+import { requestBytesMax } from 'kontiki/internal/store/protocol/index.js'
 import { ClusterProcess } from '../../../testing/src/sim/time/process.ts'
 import { SimulatedMember } from '../../../testing/src/simulated-member.ts'
 import {
@@ -16,9 +16,9 @@ import {
   SimulatedProgram,
   untrackedWaits,
 } from '../../../testing/src/simulated-program.ts'
-import { serverPlan } from '../../src/library/options.ts'
+import { serverPlan } from '../../src/api/open-server/options.ts'
+import { Cluster } from '../api/simulated.ts'
 import { StoreHost } from '../degraded/simulated-service.ts'
-import { Cluster } from '../library/simulated.ts'
 
 export const timeoutMs = 5000
 

@@ -5,8 +5,8 @@
 import * as fc from 'fast-check'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { AssertionError } from '../../src/base/assert.ts'
-import type { Recovered, SaveBatch, Storage } from '../../src/ports/index.ts'
-import { type Entry, entry } from '../../src/raft/index.ts'
+import type { Recovered, SaveBatch, Storage } from '../../src/consensus/ports/index.ts'
+import { type Entry, entry } from '../../src/consensus/raft/index.ts'
 import { arbitraryRun, emptyState, stateAfter, stateAfterAll, text } from '../storage/model.ts'
 
 /** A place for stored state. `open` may be called again after its last result was closed. */

@@ -7,7 +7,7 @@ import {
   acknowledgedBy,
   configuration,
   missingAcknowledgements,
-} from '../../src/raft/index.ts'
+} from '../../src/consensus/raft/index.ts'
 import { Bench } from './harness.ts'
 import { accepted, appendEntries, refused, requestVote } from './messages.ts'
 

@@ -1,9 +1,9 @@
 /** Election timeouts that follow the measured pauses and round trips. */
 import { describe, expect, it } from 'vitest'
+import { replicaOptions } from '../../src/api/calls/index.ts'
 import { Random } from '../../src/base/random.ts'
-import { replicaOptions } from '../../src/library/options.ts'
-import { appendEntriesRequest, Raft } from '../../src/raft/index.ts'
-import { type DriverStatus, statusOf } from '../../src/replica/status.ts'
+import { appendEntriesRequest, Raft } from '../../src/consensus/raft/index.ts'
+import { type DriverStatus, statusOf } from '../../src/consensus/replica/status.ts'
 import { Bench } from './harness.ts'
 import { ledCluster, TimedCluster } from './timed-cluster.ts'
 

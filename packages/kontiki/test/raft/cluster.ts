@@ -4,7 +4,7 @@
  * Figure 3.2 are checked after each of these steps.
  */
 import { assert } from '../../src/base/assert.ts'
-import { emptyConfiguration, type Message } from '../../src/raft/index.ts'
+import { emptyConfiguration, type Message } from '../../src/consensus/raft/index.ts'
 import { FigureProperties } from './figure-3-2.ts'
 import { Bench, type BenchSetup, voterNames, writeTo } from './harness.ts'
 

@@ -19,7 +19,7 @@ import {
   makeConfiguration,
   serversOf,
   votersOf,
-} from '../../src/raft/index.ts'
+} from '../../src/consensus/raft/index.ts'
 
 const none = new Map<string, string>()
 

@@ -8,7 +8,7 @@ import {
   entry,
   type Message,
   type Notice,
-} from '../../src/raft/index.ts'
+} from '../../src/consensus/raft/index.ts'
 import { accepted, appendEntries, bare, refused, requestVote, vote } from './messages.ts'
 
 describe('an entry is described', () => {

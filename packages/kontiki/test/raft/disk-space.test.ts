@@ -1,6 +1,6 @@
 /** How the core reacts to a full disk. The driver detects it. */
 import { describe, expect, test } from 'vitest'
-import type { AppendEntriesRequest } from '../../src/raft/index.ts'
+import type { AppendEntriesRequest } from '../../src/consensus/raft/index.ts'
 import { Bench, entriesOf } from './harness.ts'
 import { accepted, appendEntries, bare, refused, requestVote } from './messages.ts'
 import { answer, read, taken } from './snapshot-messages.ts'

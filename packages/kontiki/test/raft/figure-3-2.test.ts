@@ -3,7 +3,7 @@
  * made by hand, since the real ones do not.
  */
 import { describe, expect, test } from 'vitest'
-import { entry } from '../../src/raft/index.ts'
+import { entry } from '../../src/consensus/raft/index.ts'
 import { FigureProperties } from './figure-3-2.ts'
 import { Bench } from './harness.ts'
 import { appendEntries } from './messages.ts'

@@ -3,7 +3,7 @@
  * step, so that the first step that violates one is reported.
  */
 import { assert } from '../../src/base/assert.ts'
-import type { Entry, RaftState } from '../../src/raft/index.ts'
+import type { Entry, RaftState } from '../../src/consensus/raft/index.ts'
 import type { Bench } from './harness.ts'
 
 interface Committed {

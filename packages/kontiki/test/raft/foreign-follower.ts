@@ -2,7 +2,11 @@
  * A follower as another implementation of the course's protocol: exactly Figure 3.1, written
  * without Kontiki's code, with answers that contain only `Success`.
  */
-import type { AppendEntriesRequest, AppendEntriesResponse, Entry } from '../../src/raft/index.ts'
+import type {
+  AppendEntriesRequest,
+  AppendEntriesResponse,
+  Entry,
+} from '../../src/consensus/raft/index.ts'
 import { entriesOf } from './harness.ts'
 
 export class ForeignFollower {

@@ -21,7 +21,7 @@ import {
   type Save,
   type Snapshot,
   saved,
-} from '../../src/raft/index.ts'
+} from '../../src/consensus/raft/index.ts'
 
 export interface BenchSetup {
   readonly id?: string

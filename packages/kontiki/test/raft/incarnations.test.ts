@@ -12,7 +12,7 @@ import {
   incarnationOf,
   type Leader,
   makeConfiguration,
-} from '../../src/raft/index.ts'
+} from '../../src/consensus/raft/index.ts'
 import { beat, configurationAt, lastRefusal, settled } from './changing.ts'
 import type { Cluster } from './cluster.ts'
 import { Bench, type DiskContent } from './harness.ts'

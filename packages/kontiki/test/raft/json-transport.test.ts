@@ -1,6 +1,6 @@
 /** A driver that sends the messages of the core as JSON. */
 import { expect, test } from 'vitest'
-import { appendEntriesRequest } from '../../src/raft/index.ts'
+import { appendEntriesRequest } from '../../src/consensus/raft/index.ts'
 import { entry, Raft, Random } from '../../src/raft.ts'
 
 function receiveAsJson(command: unknown): unknown {

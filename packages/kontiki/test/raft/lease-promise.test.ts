@@ -8,7 +8,7 @@ import {
   entry,
   makeConfiguration,
   preVoteRequest,
-} from '../../src/raft/index.ts'
+} from '../../src/consensus/raft/index.ts'
 import { Bench } from './harness.ts'
 import { appendEntries, requestVote } from './messages.ts'
 

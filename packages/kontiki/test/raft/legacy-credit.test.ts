@@ -4,7 +4,7 @@
  */
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { LegacyCredit } from '../../src/raft/index.ts'
+import { LegacyCredit } from '../../src/consensus/raft/index.ts'
 
 /** What a leader sees, in its order: it sends a datagram, or receives a success. */
 type Event = { readonly sent: number } | 'success'

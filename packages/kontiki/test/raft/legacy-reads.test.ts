@@ -1,6 +1,6 @@
 /** Reads on a leader whose quorum needs a peer that echoes no request ids. */
 import { expect, it } from 'vitest'
-import { type AppendEntriesRequest, appendEntriesObsolete } from '../../src/raft/index.ts'
+import { type AppendEntriesRequest, appendEntriesObsolete } from '../../src/consensus/raft/index.ts'
 import { Bench } from './harness.ts'
 import { accepted, bare } from './messages.ts'
 

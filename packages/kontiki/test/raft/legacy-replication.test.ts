@@ -8,7 +8,7 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { Random } from '../../src/base/random.ts'
-import type { Message } from '../../src/raft/index.ts'
+import type { Message } from '../../src/consensus/raft/index.ts'
 import { ForeignFollower } from './foreign-follower.ts'
 import { Bench } from './harness.ts'
 import { divergentLogs, type Move, moves, OneLeader } from './one-leader.ts'

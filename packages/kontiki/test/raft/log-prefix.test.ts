@@ -5,7 +5,7 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { AssertionError } from '../../src/base/assert.ts'
-import { Log } from '../../src/raft/index.ts'
+import { Log } from '../../src/consensus/raft/index.ts'
 import { entriesOf } from './harness.ts'
 
 const terms = fc

@@ -2,7 +2,7 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { AssertionError } from '../../src/base/assert.ts'
-import { type Entry, entry, Log } from '../../src/raft/index.ts'
+import { type Entry, entry, Log } from '../../src/consensus/raft/index.ts'
 import { entriesOf } from './harness.ts'
 
 /** Terms as in a log: never decreasing, with gaps. */

@@ -1,6 +1,6 @@
 /** Reports of committed entries that a later leader lacks, because a server has lost data. */
 import { expect, test } from 'vitest'
-import { appendEntriesRequest } from '../../src/raft/index.ts'
+import { appendEntriesRequest } from '../../src/consensus/raft/index.ts'
 import { Bench, entriesOf } from './harness.ts'
 
 /** Returns the reports of a server with five entries of term 1, whose leader has only two. */

@@ -13,7 +13,7 @@ import {
   type RequestVoteRequest,
   type RequestVoteResponse,
   requestVoteRequest,
-} from '../../src/raft/index.ts'
+} from '../../src/consensus/raft/index.ts'
 import { entriesOf } from './harness.ts'
 
 /** An index and the term of the entry there. */

@@ -5,7 +5,11 @@
  */
 import fc from 'fast-check'
 import { assert } from '../../src/base/assert.ts'
-import type { AppendEntriesRequest, AppendEntriesResponse, Peer } from '../../src/raft/index.ts'
+import type {
+  AppendEntriesRequest,
+  AppendEntriesResponse,
+  Peer,
+} from '../../src/consensus/raft/index.ts'
 import { agreement, ForeignFollower } from './foreign-follower.ts'
 import { Bench } from './harness.ts'
 

@@ -1,7 +1,7 @@
 /** Options: the defaults are valid, and an invalid value is refused with its name and a reason. */
 import { describe, expect, test } from 'vitest'
 import { OptionError } from '../../src/base/options.ts'
-import { defaultOptions, type RaftOptions, raftOptions } from '../../src/raft/index.ts'
+import { defaultOptions, type RaftOptions, raftOptions } from '../../src/consensus/raft/index.ts'
 
 test('the defaults are valid options', () => {
   expect(raftOptions()).toEqual(defaultOptions)

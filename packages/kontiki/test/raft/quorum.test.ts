@@ -8,7 +8,7 @@ import {
   makeConfiguration,
   reachedByMajority,
   reachedByQuorum,
-} from '../../src/raft/index.ts'
+} from '../../src/consensus/raft/index.ts'
 
 test('a majority is the smallest number of which any two groups share a member', () => {
   expect([1, 2, 3, 4, 5, 6, 7, 8, 9, 10].map(majorityOf)).toEqual([1, 2, 2, 3, 3, 4, 4, 5, 5, 6])

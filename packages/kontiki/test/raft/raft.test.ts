@@ -5,7 +5,7 @@
 import { describe, expect, test } from 'vitest'
 import { AssertionError } from '../../src/base/assert.ts'
 import { Random } from '../../src/base/random.ts'
-import { type Message, Raft } from '../../src/raft/index.ts'
+import { type Message, Raft } from '../../src/consensus/raft/index.ts'
 import { ForeignFollower } from './foreign-follower.ts'
 import { Bench, type BenchSetup, entriesOf } from './harness.ts'
 import { accepted, appendEntries, bare, refused, requestVote, vote } from './messages.ts'

@@ -3,7 +3,7 @@
  * snapshot replaces, and what must not move back.
  */
 import { describe, expect, test } from 'vitest'
-import type { Snapshot } from '../../src/raft/index.ts'
+import type { Snapshot } from '../../src/consensus/raft/index.ts'
 import { Bench } from './harness.ts'
 import { appendEntries } from './messages.ts'
 import { chunk, store, taken } from './snapshot-messages.ts'

@@ -1,6 +1,6 @@
 /** Leaders and elections while saves take longer than an election timeout. */
 import { describe, expect, it } from 'vitest'
-import type { Leader } from '../../src/raft/index.ts'
+import type { Leader } from '../../src/consensus/raft/index.ts'
 import { Bench } from './harness.ts'
 import { acceptedBy } from './messages.ts'
 import { ledCluster, TimedCluster } from './timed-cluster.ts'

@@ -1,6 +1,6 @@
 /** Contact between a leader and its followers while large entries are on their way. */
 import { describe, expect, it } from 'vitest'
-import { leaseDeadline } from '../../src/raft/leadership.ts'
+import { leaseDeadline } from '../../src/consensus/raft/leadership.ts'
 import { ledCluster, type TimedCluster, type TimedServer } from './timed-cluster.ts'
 
 const large = 'x'.repeat(100_000)

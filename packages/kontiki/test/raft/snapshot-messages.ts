@@ -11,7 +11,7 @@ import {
   installSnapshotResponse,
   type Snapshot,
   snapshot,
-} from '../../src/raft/index.ts'
+} from '../../src/consensus/raft/index.ts'
 import type { Bench } from './harness.ts'
 
 const three = encodeConfiguration(configuration(['s1', 's2', 's3']))

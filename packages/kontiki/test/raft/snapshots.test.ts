@@ -3,7 +3,7 @@
  * what the answers prove.
  */
 import { describe, expect, test } from 'vitest'
-import type { InstallSnapshotRequest, Snapshot } from '../../src/raft/index.ts'
+import type { InstallSnapshotRequest, Snapshot } from '../../src/consensus/raft/index.ts'
 import { Bench, type BenchSetup, entriesOf } from './harness.ts'
 import { accepted, acceptedBy, appendEntries, refused } from './messages.ts'
 import { answer, read, taken } from './snapshot-messages.ts'

@@ -3,7 +3,7 @@
  * has a disk of its own speed, and can be paused or killed.
  */
 import { assert } from '../../src/base/assert.ts'
-import type { Message, RaftOptions } from '../../src/raft/index.ts'
+import type { Message, RaftOptions } from '../../src/consensus/raft/index.ts'
 import { Bench, voterNames } from './harness.ts'
 
 export class TimedServer extends Bench {

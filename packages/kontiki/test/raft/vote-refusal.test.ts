@@ -1,6 +1,6 @@
 /** Every refused vote is reported with the reason. A granted one is not. */
 import { describe, expect, test } from 'vitest'
-import { describeNotice, preVoteRequest } from '../../src/raft/index.ts'
+import { describeNotice, preVoteRequest } from '../../src/consensus/raft/index.ts'
 import { Bench, type BenchSetup } from './harness.ts'
 import { accepted, appendEntries, preVote, requestVote } from './messages.ts'
 

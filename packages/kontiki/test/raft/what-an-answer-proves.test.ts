@@ -12,7 +12,7 @@ import {
   Raft,
   requestVoteResponse,
   saved,
-} from '../../src/raft/index.ts'
+} from '../../src/consensus/raft/index.ts'
 
 const me = '1'
 const term = 1

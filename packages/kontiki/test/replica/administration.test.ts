@@ -1,6 +1,6 @@
 /** The requests of operators to a server, step by step, and its answers. */
 import { describe, expect, test, vi } from 'vitest'
-import { SnapshotFailures } from '../../src/replica/snapshot-failures.ts'
+import { SnapshotFailures } from '../../src/consensus/replica/snapshot-failures.ts'
 import {
   type AdminAnswer,
   type AdminQuestion,
@@ -8,7 +8,7 @@ import {
   type MembersAnswer,
   requestOf,
   type SnapshotAnswer,
-} from '../../src/wire/index.ts'
+} from '../../src/consensus/wire/index.ts'
 import { ReplicaWorld, type SentRequest, type TestServer } from './replicas.ts'
 
 function ask(world: ReplicaWorld, server: TestServer, question: AdminQuestion): SentRequest {

@@ -6,12 +6,12 @@ import { defineDatabase } from '@kontiki/sqlite'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
+import { decodeState } from '../../src/api/open-replica/formats.ts'
 import { crc32 } from '../../src/base/crc32.ts'
+import { decodeRecords } from '../../src/consensus/replica/replay-records.ts'
+import { readReplayRecords } from '../../src/consensus/storage/index.ts'
 import { defineMachine, type KontikiServer, openServer, openStore } from '../../src/index.ts'
-import { decodeState } from '../../src/portable/formats.ts'
-import { decodeRecords } from '../../src/replica/replay-records.ts'
 import { memoryNetwork, memoryStorage, openReplica } from '../../src/replica.ts'
-import { readReplayRecords } from '../../src/storage/index.ts'
 
 type State = { total: number; note?: unknown }
 type Rule = (state: State, amount: number) => unknown

@@ -4,8 +4,8 @@
  */
 import { describe, expect, test } from 'vitest'
 import { utf8Encode } from '../../src/base/bytes.ts'
-import { readBarrier } from '../../src/replica/index.ts'
-import { clientQueryRequest, requestOf } from '../../src/wire/index.ts'
+import { readBarrier } from '../../src/consensus/replica/index.ts'
+import { clientQueryRequest, requestOf } from '../../src/consensus/wire/index.ts'
 import { ReplicaWorld, resultOf } from './replicas.ts'
 
 describe('a leader', () => {

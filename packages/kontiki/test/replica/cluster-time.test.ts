@@ -4,7 +4,7 @@
  * of them.
  */
 import { expect, test } from 'vitest'
-import { requestOf } from '../../src/wire/index.ts'
+import { requestOf } from '../../src/consensus/wire/index.ts'
 import { ReplicaWorld, resultOf } from './replicas.ts'
 
 const sessions = { sessionTimeoutMs: 4000 }

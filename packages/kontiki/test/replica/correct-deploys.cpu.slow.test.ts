@@ -3,7 +3,7 @@ import { expect, test } from 'vitest'
 import { sampleSeed, wantsAllCases } from '../../../../test/harness/sample.ts'
 import { Random } from '../../src/base/random.ts'
 import { defineMachine } from '../../src/index.ts'
-import { Cluster } from '../library/simulated.ts'
+import { Cluster } from '../api/simulated.ts'
 
 type State = { total: number; calls?: number; list?: number[]; byIndex?: Map<number, number> }
 

@@ -1,6 +1,6 @@
 /** When a member is current, in simulated time. */
 import { expect, test } from 'vitest'
-import { Currency } from '../../src/replica/currency.ts'
+import { Currency } from '../../src/consensus/replica/catch-up.ts'
 import { ledCluster } from '../raft/timed-cluster.ts'
 import { ReplicaWorld, type TestServer } from './replicas.ts'
 

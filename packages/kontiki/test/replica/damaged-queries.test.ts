@@ -1,7 +1,7 @@
 /** A query that meets the damaged files of one server is answered by another server. */
 import { expect, test, vi } from 'vitest'
-import { QueryService } from '../../src/replica/queries.ts'
-import { clientQueryRequest } from '../../src/wire/index.ts'
+import { QueryService } from '../../src/consensus/replica/queries.ts'
+import { clientQueryRequest } from '../../src/consensus/wire/index.ts'
 
 test.each([
   ['SQLITE_NOTADB', ['a', 'b', 'c'], 'unavailable'],

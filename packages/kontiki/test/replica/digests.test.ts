@@ -4,7 +4,7 @@
  */
 import { describe, expect, test } from 'vitest'
 import { utf8Encode } from '../../src/base/bytes.ts'
-import { decodeFromReplica, encodeDigestReport } from '../../src/wire/index.ts'
+import { decodeFromReplica, encodeDigestReport } from '../../src/consensus/wire/index.ts'
 import { ReplicaWorld, resultOf, type TestServer } from './replicas.ts'
 
 const every = { digestEveryEntries: 10 }

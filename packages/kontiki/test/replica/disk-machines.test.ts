@@ -1,8 +1,8 @@
 /** On-disk state machines: when a snapshot contains their files, and which results are in doubt. */
 import { expect, test } from 'vitest'
-import { entry } from '../../src/raft/index.ts'
-import { DiskMachines } from '../../src/replica/disk-machines.ts'
-import { encodeSessionCommand } from '../../src/state-machine/index.ts'
+import { entry } from '../../src/consensus/raft/index.ts'
+import { DiskMachines } from '../../src/consensus/replica/disk-machines.ts'
+import { encodeSessionCommand } from '../../src/consensus/state-machine/index.ts'
 
 type Parts = ConstructorParameters<typeof DiskMachines>[0]
 

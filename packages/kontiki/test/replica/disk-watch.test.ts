@@ -2,9 +2,9 @@
  * How the driver reacts to a full disk: what it reports to the core, and when it checks for space.
  */
 import { expect, test } from 'vitest'
-import type { Space } from '../../src/ports/index.ts'
-import type { DiskSpace } from '../../src/raft/index.ts'
-import { DiskWatch, recheckMs } from '../../src/replica/disk-watch.ts'
+import type { Space } from '../../src/consensus/ports/index.ts'
+import type { DiskSpace } from '../../src/consensus/raft/index.ts'
+import { DiskWatch, recheckMs } from '../../src/consensus/replica/disk-watch.ts'
 
 function watching(isFullAtFirst = false) {
   const space = {

@@ -5,7 +5,7 @@
 import { assert } from '../../src/base/assert.ts'
 import { utf8Decode, utf8Encode } from '../../src/base/bytes.ts'
 import { Random } from '../../src/base/random.ts'
-import type { Clock, SaveBatch, Storage, Transport } from '../../src/ports/index.ts'
+import type { Clock, SaveBatch, Storage, Transport } from '../../src/consensus/ports/index.ts'
 import {
   type Answer,
   describeMessage,
@@ -14,8 +14,8 @@ import {
   type Notice,
   Raft,
   type RaftOptions,
-} from '../../src/raft/index.ts'
-import { RaftDriver } from '../../src/replica/index.ts'
+} from '../../src/consensus/raft/index.ts'
+import { RaftDriver } from '../../src/consensus/replica/index.ts'
 import { entriesOf } from '../raft/harness.ts'
 import { accepted, vote } from '../raft/messages.ts'
 

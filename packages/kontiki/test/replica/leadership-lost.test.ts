@@ -4,7 +4,7 @@
  * executed once.
  */
 import { describe, expect, test } from 'vitest'
-import { encodeMessage } from '../../src/wire/index.ts'
+import { encodeMessage } from '../../src/consensus/wire/index.ts'
 import { requestVote } from '../raft/messages.ts'
 import { ReplicaWorld, resultOf } from './replicas.ts'
 

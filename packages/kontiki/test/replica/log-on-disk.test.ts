@@ -1,8 +1,8 @@
 /** Servers that keep only a few entries in memory, and read the others from their disks. */
 import { describe, expect, test } from 'vitest'
 import { Random } from '../../src/base/random.ts'
-import type { RaftOptions } from '../../src/raft/index.ts'
-import { openSegmentedLog, type StorageError } from '../../src/storage/index.ts'
+import type { RaftOptions } from '../../src/consensus/raft/index.ts'
+import { openSegmentedLog, type StorageError } from '../../src/consensus/storage/index.ts'
 import { FakeDisk } from '../storage/fake-disk.ts'
 import { checksum } from '../storage/harness.ts'
 import { ReplicaWorld, resultOf, type TestServer } from './replicas.ts'

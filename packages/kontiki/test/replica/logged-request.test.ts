@@ -1,8 +1,11 @@
 /** An entry in the log keeps no reference to the bytes of the request that was read. */
 import { expect, test } from 'vitest'
-import { payloadOf } from '../../src/replica/client-service.ts'
-import { decodeSessionCommand, defaultSessionRules } from '../../src/state-machine/index.ts'
-import { clientRequest } from '../../src/wire/index.ts'
+import { payloadOf } from '../../src/consensus/replica/client-service.ts'
+import {
+  decodeSessionCommand,
+  defaultSessionRules,
+} from '../../src/consensus/state-machine/index.ts'
+import { clientRequest } from '../../src/consensus/wire/index.ts'
 
 test.each([300, 10])(
   'a command of %i bytes is copied, with a session and without one',

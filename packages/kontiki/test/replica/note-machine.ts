@@ -1,6 +1,10 @@
 /** A state machine for tests of whole replicas. */
 import { utf8Decode, utf8Encode } from '../../src/base/bytes.ts'
-import { type ByteMachine, CommandRefused, LocalFailure } from '../../src/state-machine/index.ts'
+import {
+  type ByteMachine,
+  CommandRefused,
+  LocalFailure,
+} from '../../src/consensus/state-machine/index.ts'
 
 /** Records commands in their order, and obeys a few of them. */
 export class NoteMachine implements ByteMachine {

@@ -1,7 +1,16 @@
 /** What a server reports to a page in another process, which asks for it again and again. */
 import { Random } from 'kontiki/internal/base/random.js'
-import { configuration, encodeConfiguration, entry, Raft } from 'kontiki/internal/raft'
-import { type Observation, Observations, observedEntry } from 'kontiki/internal/replica'
+import {
+  configuration,
+  encodeConfiguration,
+  entry,
+  Raft,
+} from 'kontiki/internal/consensus/raft/index.js'
+import {
+  type Observation,
+  Observations,
+  observedEntry,
+} from 'kontiki/internal/consensus/replica/index.js'
 import { beforeEach, expect, test } from 'vitest'
 import { Bench } from '../raft/harness.ts'
 import { appendEntries } from '../raft/messages.ts'

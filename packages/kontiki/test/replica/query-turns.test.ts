@@ -1,10 +1,11 @@
 /** Queries that wait for their turn behind slow ones. */
 import { expect, test } from 'vitest'
-import { Raft, Random } from '../../src/raft/index.ts'
-import { serviceOptions } from '../../src/replica/index.ts'
-import { QueryService } from '../../src/replica/queries.ts'
-import { RefusalResponses } from '../../src/replica/responses.ts'
-import { clientQueryRequest } from '../../src/wire/index.ts'
+import { Random } from '../../src/base/random.ts'
+import { Raft } from '../../src/consensus/raft/index.ts'
+import { serviceOptions } from '../../src/consensus/replica/index.ts'
+import { QueryService } from '../../src/consensus/replica/queries.ts'
+import { RefusalResponses } from '../../src/consensus/replica/responses.ts'
+import { clientQueryRequest } from '../../src/consensus/wire/index.ts'
 
 const queryMs = 600
 const queryBytes = 100

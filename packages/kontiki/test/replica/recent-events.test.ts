@@ -1,7 +1,7 @@
 /** The recent events of a server: the latest ones, with repetitions counted. */
 import { expect, test } from 'vitest'
-import type { Notice } from '../../src/raft/index.ts'
-import { RecentEvents, recentEventsMax } from '../../src/replica/status.ts'
+import type { Notice } from '../../src/consensus/raft/index.ts'
+import { RecentEvents, recentEventsMax } from '../../src/consensus/replica/status.ts'
 
 function refusal(candidate: string, term: number): Notice {
   return { kind: 'voteRefused', candidate, term, isPreVote: true, why: 'it hears a leader' }

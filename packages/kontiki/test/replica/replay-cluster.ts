@@ -1,5 +1,5 @@
 /** A simulated cluster with an account, whose members restart with other programs. */
-import { Cluster } from '../library/simulated.ts'
+import { Cluster } from '../api/simulated.ts'
 
 export interface Program {
   readonly fee?: number

@@ -1,8 +1,8 @@
 /** The regular work of a member stays small with a large state or many commands. */
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { StateHasher } from '../../src/machines/state-hash.ts'
-import { ActiveFeatures } from '../../src/state-machine/features.ts'
-import { activationOf } from '../../src/state-machine/unused-features.ts'
+import { StateHasher } from '../../src/api/machines/state-hash.ts'
+import { ActiveFeatures } from '../../src/consensus/state-machine/features.ts'
+import { activationOf } from '../../src/consensus/state-machine/unused-features.ts'
 
 test.each([10_000, 100_000])(
   '%i keys are listed rarely, and a shrunk state is hashed',

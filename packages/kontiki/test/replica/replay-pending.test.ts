@@ -1,9 +1,9 @@
 /** The ways in which the wait for a replay check ends without that check. */
 import { expect, test, vi } from 'vitest'
-import { whenReady } from '../../src/host/readiness.ts'
-import { entry, type InstallSnapshotRequest } from '../../src/raft/index.ts'
-import { ReplayRecorder } from '../../src/replica/replay-recorder.ts'
-import { encodeRecords } from '../../src/replica/replay-records.ts'
+import { whenReady } from '../../src/cluster/host/readiness.ts'
+import { entry, type InstallSnapshotRequest } from '../../src/consensus/raft/index.ts'
+import { ReplayRecorder } from '../../src/consensus/replica/replay-recorder.ts'
+import { encodeRecords } from '../../src/consensus/replica/replay-records.ts'
 
 /** Returns a recorder with a record of entry 5 in term 2, and a log of ten entries of `logTerm`. */
 function recorderWith(logTerm: number, canStop = true): ReplayRecorder {

@@ -1,13 +1,13 @@
 /** The check of a replay after kills, under load, and with weak evidence, in simulated time. */
 import { expect, test, vi } from 'vitest'
-import { defineMachine } from '../../src/index.ts'
 import {
   decodeRecords,
   encodeRecords,
   recordedStatesMax,
-} from '../../src/replica/replay-records.ts'
-import { runnerOf } from '../../src/state-machine/index.ts'
-import type { Cluster } from '../library/simulated.ts'
+} from '../../src/consensus/replica/replay-records.ts'
+import { runnerOf } from '../../src/consensus/state-machine/index.ts'
+import { defineMachine } from '../../src/index.ts'
+import type { Cluster } from '../api/simulated.ts'
 import { account, type Program, start } from './replay-cluster.ts'
 
 test('a close at once after a command covers that command', async () => {

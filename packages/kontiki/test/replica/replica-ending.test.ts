@@ -3,8 +3,8 @@
  * server whose state machine fails alone stops before it answers.
  */
 import { expect, test } from 'vitest'
-import { ApplyError } from '../../src/state-machine/index.ts'
-import { requestOf } from '../../src/wire/index.ts'
+import { ApplyError } from '../../src/consensus/state-machine/index.ts'
+import { requestOf } from '../../src/consensus/wire/index.ts'
 import { ReplicaWorld, resultOf } from './replicas.ts'
 
 test('a state machine that throws fails the command on every server, and all continue', () => {

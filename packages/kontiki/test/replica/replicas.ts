@@ -4,28 +4,28 @@
  */
 import { utf8Decode, utf8Encode } from '../../src/base/bytes.ts'
 import { Random } from '../../src/base/random.ts'
-import type { Clock, SnapshotStore, Storage } from '../../src/ports/index.ts'
+import type { Clock, SnapshotStore, Storage } from '../../src/consensus/ports/index.ts'
 import {
   configuration,
   makeConfiguration,
   type RaftOptions,
   type ServerId,
-} from '../../src/raft/index.ts'
+} from '../../src/consensus/raft/index.ts'
 import {
   type GivenServiceOptions,
   type GivenSnapshotOptions,
   Replica,
   type ReplicaEvents,
-} from '../../src/replica/index.ts'
-import type { ByteMachine } from '../../src/state-machine/index.ts'
-import { MemoryStorage } from '../../src/storage/index.ts'
+} from '../../src/consensus/replica/index.ts'
+import type { ByteMachine } from '../../src/consensus/state-machine/index.ts'
+import { MemoryStorage } from '../../src/consensus/storage/index.ts'
 import {
   type ClientRequestMessage,
   type ClientResponseMessage,
   clientQueryRequest,
   clientRequest,
   requestOf,
-} from '../../src/wire/index.ts'
+} from '../../src/consensus/wire/index.ts'
 import { NoteMachine } from './note-machine.ts'
 
 /** A clock that starts anywhere and runs at any rate. */

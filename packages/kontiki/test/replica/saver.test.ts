@@ -3,8 +3,8 @@
  * reported in order, and nothing is reported after a failure.
  */
 import { describe, expect, test } from 'vitest'
-import type { Save } from '../../src/raft/index.ts'
-import { Saver } from '../../src/replica/index.ts'
+import type { Save } from '../../src/consensus/raft/index.ts'
+import { Saver } from '../../src/consensus/replica/index.ts'
 import { FakeStorage } from './fakes.ts'
 
 function save(saveId: number): Save {

@@ -4,8 +4,8 @@
  */
 import { describe, expect, test } from 'vitest'
 import { OptionError } from '../../src/base/options.ts'
-import { serviceOptions } from '../../src/replica/index.ts'
-import { clientQueryRequest } from '../../src/wire/index.ts'
+import { serviceOptions } from '../../src/consensus/replica/index.ts'
+import { clientQueryRequest } from '../../src/consensus/wire/index.ts'
 import { ReplicaWorld, resultOf } from './replicas.ts'
 
 describe('beyond its limits a server refuses at once, without any effect,', () => {

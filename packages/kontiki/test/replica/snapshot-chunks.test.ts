@@ -1,10 +1,10 @@
 /** Sending snapshots when the store has a problem, and storing chunks that do not fit together. */
 import { describe, expect, test, vi } from 'vitest'
 import { crc32 } from '../../src/base/crc32.ts'
-import type { SnapshotReader, SnapshotStore } from '../../src/ports/index.ts'
-import { type Input, type Snapshot, snapshot } from '../../src/raft/index.ts'
-import { SnapshotChunks } from '../../src/replica/snapshot-chunks.ts'
-import { MemoryStorage, StorageError } from '../../src/storage/index.ts'
+import type { SnapshotReader, SnapshotStore } from '../../src/consensus/ports/index.ts'
+import { type Input, type Snapshot, snapshot } from '../../src/consensus/raft/index.ts'
+import { SnapshotChunks } from '../../src/consensus/replica/snapshot-chunks.ts'
+import { MemoryStorage, StorageError } from '../../src/consensus/storage/index.ts'
 
 const content = Uint8Array.of(1, 2, 3, 4, 5, 6)
 const latest = snapshot(3, 1, new Uint8Array(0), content.length, crc32(content, 0))

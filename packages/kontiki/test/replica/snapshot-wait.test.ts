@@ -1,9 +1,9 @@
 /** How long entries wait for the chunks of a program's snapshot, and what those chunks contain. */
 import { expect, test } from 'vitest'
-import { codecsOf } from '../../src/calls/index.ts'
+import { codecsOf } from '../../src/api/calls/index.ts'
+import { largeCopyBytes, SnapshotWait } from '../../src/consensus/replica/snapshot-wait.ts'
+import { runnerOf, withCodecs } from '../../src/consensus/state-machine/index.ts'
 import { defineMachine } from '../../src/index.ts'
-import { largeCopyBytes, SnapshotWait } from '../../src/replica/snapshot-wait.ts'
-import { runnerOf, withCodecs } from '../../src/state-machine/index.ts'
 
 type Clock = { now: number }
 

@@ -3,10 +3,10 @@
  * log, and how a server receives what has been dropped from the log.
  */
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
-import { defaultSnapshotOptions, snapshotOptions } from '../../src/replica/index.ts'
-import { SnapshotFailures } from '../../src/replica/snapshot-failures.ts'
-import { logBytesAfter, SnapshotTaker } from '../../src/replica/snapshot-taker.ts'
-import { requestOf } from '../../src/wire/index.ts'
+import { defaultSnapshotOptions, snapshotOptions } from '../../src/consensus/replica/index.ts'
+import { SnapshotFailures } from '../../src/consensus/replica/snapshot-failures.ts'
+import { logBytesAfter, SnapshotTaker } from '../../src/consensus/replica/snapshot-taker.ts'
+import { requestOf } from '../../src/consensus/wire/index.ts'
 import { ReplicaWorld, resultOf, type TestServer, type WorldSetup } from './replicas.ts'
 
 const often: WorldSetup = {

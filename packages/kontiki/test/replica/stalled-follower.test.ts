@@ -1,8 +1,8 @@
 /** A follower whose state machine has stalled sends its clients to the leader. */
 import { expect, test } from 'vitest'
-import { failure, serviceOptions } from '../../src/replica/index.ts'
-import { QueryService } from '../../src/replica/queries.ts'
-import { clientQueryRequest, requestOf } from '../../src/wire/index.ts'
+import { failure, serviceOptions } from '../../src/consensus/replica/index.ts'
+import { QueryService } from '../../src/consensus/replica/queries.ts'
+import { clientQueryRequest, requestOf } from '../../src/consensus/wire/index.ts'
 import { ReplicaWorld, resultOf, type TestServer } from './replicas.ts'
 
 test('queries and watches are refused from the stall until the follower has caught up', () => {

@@ -2,7 +2,7 @@
 import { describe, expect, test } from 'vitest'
 import { utf8Encode } from '../../src/base/bytes.ts'
 import { crc32 } from '../../src/base/crc32.ts'
-import { ActiveFeatures } from '../../src/state-machine/index.ts'
+import { ActiveFeatures } from '../../src/consensus/state-machine/index.ts'
 import type { NoteMachine } from './note-machine.ts'
 import { ReplicaWorld, type TestServer, type WorldSetup } from './replicas.ts'
 

@@ -1,11 +1,11 @@
 /** A server fetches the files of its state machines from a leader whose answers get lost. */
 import { expect, test } from 'vitest'
 import { crc32 } from '../../src/base/crc32.ts'
-import { installSnapshotRequest, snapshot } from '../../src/raft/index.ts'
-import type { RaftDriver } from '../../src/replica/driver.ts'
-import { StateFetch } from '../../src/replica/state-fetch.ts'
-import { MemoryStorage } from '../../src/storage/index.ts'
-import { decodeFromReplica } from '../../src/wire/index.ts'
+import { installSnapshotRequest, snapshot } from '../../src/consensus/raft/index.ts'
+import type { RaftDriver } from '../../src/consensus/replica/driver.ts'
+import { StateFetch } from '../../src/consensus/replica/state-fetch.ts'
+import { MemoryStorage } from '../../src/consensus/storage/index.ts'
+import { decodeFromReplica } from '../../src/consensus/wire/index.ts'
 import { Bench } from '../raft/harness.ts'
 import { appendEntries } from '../raft/messages.ts'
 

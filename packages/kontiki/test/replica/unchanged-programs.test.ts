@@ -1,9 +1,9 @@
 /** An unchanged program at a different time or on a new runtime, in simulated time. */
 import { afterEach, expect, test, vi } from 'vitest'
+import { createClockWatch } from '../../src/api/calls/index.ts'
 import { withEntryTime } from '../../src/base/entry-time.ts'
-import { createClockWatch } from '../../src/calls/index.ts'
-import { ReplayCheck } from '../../src/replica/replay-check.ts'
-import { runnerOf } from '../../src/state-machine/index.ts'
+import { ReplayCheck } from '../../src/consensus/replica/replay-check.ts'
+import { runnerOf } from '../../src/consensus/state-machine/index.ts'
 import { account, start } from './replay-cluster.ts'
 
 afterEach(() => {

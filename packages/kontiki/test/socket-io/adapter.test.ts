@@ -7,7 +7,7 @@ import {
 import { Server } from 'socket.io'
 import { describe, expect, test, vi } from 'vitest'
 import { waitFor } from '../../../../test/harness/waiting.ts'
-import { createAdapter } from '../../src/adapters/socket-io.ts'
+import { createAdapter } from '../../src/store/adapters/socket-io.ts'
 import { openMemoryStore, startPair, startServer, waitForPeers } from './servers.ts'
 
 class User {

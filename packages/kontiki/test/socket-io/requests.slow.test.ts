@@ -7,7 +7,7 @@ import { blocksOf } from '../../../../test/documents/pages.ts'
 import { waitFor } from '../../../../test/harness/waiting.ts'
 import { readText } from '../../../../test/tidy/tree.ts'
 import { connectStore } from '../../src/index.ts'
-import { encodeStoreRequest } from '../../src/store/index.ts'
+import { encodeStoreRequest } from '../../src/store/machine/index.ts'
 import { openMemoryStore, startPair, startServer, storedText, waitForPeers } from './servers.ts'
 
 const quotaBytes = 16 * 2 ** 20

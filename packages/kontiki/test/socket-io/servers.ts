@@ -6,8 +6,8 @@ import { Server } from 'socket.io'
 import { io as connectClient } from 'socket.io-client'
 import { onTestFinished } from 'vitest'
 import { waitFor } from '../../../../test/harness/waiting.ts'
-import { createAdapter, type SocketIoSettings } from '../../src/adapters/socket-io.ts'
 import { openStore, type Store, type StoreSettings } from '../../src/index.ts'
+import { createAdapter, type SocketIoSettings } from '../../src/store/adapters/socket-io.ts'
 
 export async function openMemoryStore(
   settings: Pick<StoreSettings, 'telemetry' | 'quotaBytes'> = {},

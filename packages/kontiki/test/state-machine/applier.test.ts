@@ -2,7 +2,7 @@
 import { describe, expect, test } from 'vitest'
 import { AssertionError } from '../../src/base/assert.ts'
 import { utf8Decode, utf8Encode } from '../../src/base/bytes.ts'
-import { entry } from '../../src/raft/index.ts'
+import { entry } from '../../src/consensus/raft/index.ts'
 import {
   Applier,
   type ApplyContext,
@@ -10,7 +10,7 @@ import {
   type ByteMachine,
   LocalFailure,
   SessionMachine,
-} from '../../src/state-machine/index.ts'
+} from '../../src/consensus/state-machine/index.ts'
 
 class Recorder implements ByteMachine {
   readonly seen: string[] = []

@@ -2,13 +2,13 @@
 import { expect, test } from 'vitest'
 import { noBytes } from '../../src/base/bytes.ts'
 import { Random } from '../../src/base/random.ts'
-import { type Entry, entry } from '../../src/raft/index.ts'
+import { type Entry, entry } from '../../src/consensus/raft/index.ts'
 import {
   encodeSessionCommand,
   type SessionCommand,
   SessionMachine,
   sessionRules,
-} from '../../src/state-machine/index.ts'
+} from '../../src/consensus/state-machine/index.ts'
 
 /** Requests of two sessions, with repeats, gaps, wrong numbers and pauses near the timeout. */
 function randomLog(random: Random): Entry[] {

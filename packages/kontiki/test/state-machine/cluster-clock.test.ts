@@ -1,6 +1,6 @@
 /** The time that a leader puts on session entries: only what has passed while it led. */
 import { describe, expect, test } from 'vitest'
-import { ClusterClock } from '../../src/state-machine/index.ts'
+import { ClusterClock } from '../../src/consensus/state-machine/index.ts'
 
 const leap = 1000
 

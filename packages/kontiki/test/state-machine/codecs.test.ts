@@ -5,7 +5,7 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { utf8Encode } from '../../src/base/bytes.ts'
-import { entry } from '../../src/raft/index.ts'
+import { entry } from '../../src/consensus/raft/index.ts'
 import {
   Applier,
   CommandRefused,
@@ -17,7 +17,7 @@ import {
   type StateMachine,
   textCodec,
   withCodecs,
-} from '../../src/state-machine/index.ts'
+} from '../../src/consensus/state-machine/index.ts'
 
 const json = jsonCodec()
 const roundTrip = (value: unknown): unknown => json.decode(json.encode(value))

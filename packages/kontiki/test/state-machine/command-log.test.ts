@@ -5,8 +5,13 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { utf8Encode } from '../../src/base/bytes.ts'
-import { entry } from '../../src/raft/index.ts'
-import { Applier, CommandLog, entryLine, SessionMachine } from '../../src/state-machine/index.ts'
+import { entry } from '../../src/consensus/raft/index.ts'
+import {
+  Applier,
+  CommandLog,
+  entryLine,
+  SessionMachine,
+} from '../../src/consensus/state-machine/index.ts'
 
 function applierTo(lines: string[]): Applier {
   return new Applier(new SessionMachine(new CommandLog({ line: (text) => lines.push(text) })))

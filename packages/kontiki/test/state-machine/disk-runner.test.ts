@@ -1,7 +1,7 @@
 /** A repair gives an on-disk state machine another host, while calls to its files are pending. */
 import { expect, test, vi } from 'vitest'
-import type { DiskHost, DiskPort } from '../../src/state-machine/disk-port.ts'
-import { DiskRunner } from '../../src/state-machine/disk-runner.ts'
+import type { DiskHost, DiskPort } from '../../src/consensus/state-machine/disk-port.ts'
+import { DiskRunner } from '../../src/consensus/state-machine/disk-runner.ts'
 
 function newHost(): DiskHost {
   const host: Partial<DiskHost> = { snapshotIndex: 0, wake: () => {}, fail: vi.fn() }

@@ -1,6 +1,6 @@
 /** When new features of a state machine become active, and servers that lack active ones. */
 import { describe, expect, test } from 'vitest'
-import { entry } from '../../src/raft/index.ts'
+import { entry } from '../../src/consensus/raft/index.ts'
 import {
   ActiveFeatures,
   encodeSessionCommand,
@@ -9,8 +9,8 @@ import {
   featuresToActivate,
   ProgramOutdated,
   SessionMachine,
-} from '../../src/state-machine/index.ts'
-import { StoreMachine } from '../../src/store/index.ts'
+} from '../../src/consensus/state-machine/index.ts'
+import { StoreMachine } from '../../src/store/machine/index.ts'
 
 const first: Features = { version: 1, names: ['commands.add'] }
 const second: Features = { version: 2, names: ['commands.add', 'commands.reset'] }

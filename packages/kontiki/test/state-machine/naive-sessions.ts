@@ -8,7 +8,7 @@ import type {
   Response,
   SessionCommand,
   SessionRules,
-} from '../../src/state-machine/index.ts'
+} from '../../src/consensus/state-machine/index.ts'
 import { RecordingMachine } from './recording-machine.ts'
 
 interface NaiveSession {

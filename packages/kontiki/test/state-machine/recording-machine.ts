@@ -1,6 +1,6 @@
 /** A state machine for tests that records and counts its commands with their contexts. */
 import { utf8Decode, utf8Encode } from '../../src/base/bytes.ts'
-import { entry } from '../../src/raft/index.ts'
+import { entry } from '../../src/consensus/raft/index.ts'
 import {
   type ApplyContext,
   type ByteMachine,
@@ -12,7 +12,7 @@ import {
   SessionMachine,
   type SessionRules,
   sessionRules,
-} from '../../src/state-machine/index.ts'
+} from '../../src/consensus/state-machine/index.ts'
 
 /**
  * Refuses commands that begin with `refuse`. It throws at commands that begin with `throw`, after

@@ -4,7 +4,7 @@ import {
   decodeSessionCommand,
   encodeSessionCommand,
   sessionRules,
-} from '../../src/state-machine/index.ts'
+} from '../../src/consensus/state-machine/index.ts'
 
 describe('session commands', () => {
   const commands = [

@@ -5,7 +5,7 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { utf8Encode } from '../../src/base/bytes.ts'
-import { entry } from '../../src/raft/index.ts'
+import { entry } from '../../src/consensus/raft/index.ts'
 import {
   defaultSessionRules,
   encodeSessionCommand,
@@ -13,7 +13,7 @@ import {
   SessionMachine,
   SnapshotError,
   sessionRules,
-} from '../../src/state-machine/index.ts'
+} from '../../src/consensus/state-machine/index.ts'
 import { NaiveSessions } from './naive-sessions.ts'
 import { bytesOf, RecordingMachine, SessionLog } from './recording-machine.ts'
 

@@ -1,7 +1,7 @@
 /** The guarantees of §6.3 for clients, for any requests and repetitions. */
 import { describe, expect, test } from 'vitest'
 import { utf8Decode, utf8Encode } from '../../src/base/bytes.ts'
-import { entry } from '../../src/raft/index.ts'
+import { entry } from '../../src/consensus/raft/index.ts'
 import {
   Applier,
   defaultSessionRules,
@@ -9,7 +9,7 @@ import {
   type Outcome,
   SessionMachine,
   sequenceWindowMax,
-} from '../../src/state-machine/index.ts'
+} from '../../src/consensus/state-machine/index.ts'
 import { Client, RecordingMachine, SessionLog } from './recording-machine.ts'
 
 const minute = 60_000

@@ -1,6 +1,6 @@
 // The acceptance suite for storage that needs no real disk: memory, and the segmented log on a fake
 // disk.
-import { MemoryStorage } from '../../src/storage/index.ts'
+import { MemoryStorage } from '../../src/consensus/storage/index.ts'
 import { type StorageWorld, storageAcceptance } from '../ports/storage-acceptance.ts'
 import { FakeDisk } from './fake-disk.ts'
 import { openLog, smallSegmentBytes } from './harness.ts'

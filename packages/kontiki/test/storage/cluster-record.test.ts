@@ -9,7 +9,7 @@ import {
   isUnused,
   readClusterRecord,
   writeClusterRecord,
-} from '../../src/storage/index.ts'
+} from '../../src/consensus/storage/index.ts'
 import { FakeDisk } from './fake-disk.ts'
 
 const logId = '0123456789abcdef'

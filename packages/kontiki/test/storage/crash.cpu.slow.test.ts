@@ -2,7 +2,7 @@
 // is recovered, saves are recovered only as a whole, and what was recovered once stays.
 import { describe, expect, test } from 'vitest'
 import { Random } from '../../src/base/random.ts'
-import type { Recovered } from '../../src/ports/index.ts'
+import type { Recovered } from '../../src/consensus/ports/index.ts'
 import { endsIn, FakeDisk, WorldEnd } from './fake-disk.ts'
 import { drive, driveLog, openLog, type Progress, recoverAndDie, recoverText } from './harness.ts'
 import { emptyState, type Run, randomRun, text } from './model.ts'

@@ -1,9 +1,9 @@
 /** A log that is opened with a short tail has the same entries as one that is opened whole. */
 import { expect, test } from 'vitest'
 import { Random } from '../../src/base/random.ts'
-import type { Recovered } from '../../src/ports/index.ts'
-import type { Entry } from '../../src/raft/index.ts'
-import { openSegmentedLog } from '../../src/storage/index.ts'
+import type { Recovered } from '../../src/consensus/ports/index.ts'
+import type { Entry } from '../../src/consensus/raft/index.ts'
+import { openSegmentedLog } from '../../src/consensus/storage/index.ts'
 import { FakeDisk } from './fake-disk.ts'
 import { checksum, drive, identity, recoverState } from './harness.ts'
 import { type Run, randomRun, text } from './model.ts'

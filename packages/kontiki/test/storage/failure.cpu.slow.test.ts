@@ -2,9 +2,9 @@
 // nothing acknowledged is lost, even if the disk then pretends that all is well.
 import { describe, expect, test } from 'vitest'
 import { Random } from '../../src/base/random.ts'
-import type { SaveBatch } from '../../src/ports/index.ts'
-import { entry } from '../../src/raft/index.ts'
-import { StorageError } from '../../src/storage/index.ts'
+import type { SaveBatch } from '../../src/consensus/ports/index.ts'
+import { entry } from '../../src/consensus/raft/index.ts'
+import { StorageError } from '../../src/consensus/storage/index.ts'
 import { FakeDisk, type Step, systemError } from './fake-disk.ts'
 import { drive, openLog, type Progress, recoverAndDie, recoverText } from './harness.ts'
 import { type Run, randomRun, text } from './model.ts'

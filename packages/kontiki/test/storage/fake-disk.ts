@@ -11,7 +11,7 @@ import {
   type ReadFile,
   type TemporaryFile,
   temporarySuffix,
-} from '../../src/ports/index.ts'
+} from '../../src/consensus/ports/index.ts'
 import {
   concat,
   copyNames,

@@ -1,14 +1,14 @@
 /** The background check of an open log, its repair from memory, and the repairs at a start. */
 import { describe, expect, test } from 'vitest'
 import { noBytes } from '../../src/base/bytes.ts'
-import { entry } from '../../src/raft/index.ts'
+import { entry } from '../../src/consensus/raft/index.ts'
 import {
   countStart,
   FileRepair,
   openSegmentedLog,
   repairSmallFiles,
   SmallFiles,
-} from '../../src/storage/index.ts'
+} from '../../src/consensus/storage/index.ts'
 import { FakeDisk, systemError } from './fake-disk.ts'
 import { checksum, identity } from './harness.ts'
 

@@ -3,8 +3,8 @@
 import { describe, expect, test } from 'vitest'
 import { crc32 as plainCrc32 } from '../../src/base/crc32.ts'
 import { Random } from '../../src/base/random.ts'
-import { entry } from '../../src/raft/index.ts'
-import { openSegmentedLog } from '../../src/storage/index.ts'
+import { entry } from '../../src/consensus/raft/index.ts'
+import { openSegmentedLog } from '../../src/consensus/storage/index.ts'
 import { diskWith, FakeDisk } from './fake-disk.ts'
 import { checksum, openLog, recoverText } from './harness.ts'
 

@@ -2,8 +2,8 @@
 // it, and it continues by itself when there is space.
 import { describe, expect, test } from 'vitest'
 import { Random } from '../../src/base/random.ts'
-import type { SaveBatch } from '../../src/ports/index.ts'
-import type { SegmentedLog } from '../../src/storage/index.ts'
+import type { SaveBatch } from '../../src/consensus/ports/index.ts'
+import type { SegmentedLog } from '../../src/consensus/storage/index.ts'
 import { FakeDisk, systemError } from './fake-disk.ts'
 import { batch, open, Saving, SmallDisk, segmentBytes } from './small-disk.ts'
 

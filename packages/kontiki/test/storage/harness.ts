@@ -1,8 +1,12 @@
 /** Opens a small log on a fake disk, and performs a run of saves on it. */
 import { crc32 } from 'node:zlib'
 import type { Random } from '../../src/base/random.ts'
-import type { Recovered } from '../../src/ports/index.ts'
-import { type Identity, openSegmentedLog, type SegmentedLog } from '../../src/storage/index.ts'
+import type { Recovered } from '../../src/consensus/ports/index.ts'
+import {
+  type Identity,
+  openSegmentedLog,
+  type SegmentedLog,
+} from '../../src/consensus/storage/index.ts'
 import type { FakeDisk } from './fake-disk.ts'
 import { type Run, text } from './model.ts'
 

@@ -2,13 +2,13 @@
 // any change to the directory.
 import { describe, expect, test } from 'vitest'
 import { Random } from '../../src/base/random.ts'
-import { entry } from '../../src/raft/index.ts'
+import { entry } from '../../src/consensus/raft/index.ts'
 import {
   countStart,
   type Inspection,
   inspectDirectory,
   StorageError,
-} from '../../src/storage/index.ts'
+} from '../../src/consensus/storage/index.ts'
 import { diskWith, FakeDisk, systemError } from './fake-disk.ts'
 import { checksum, identity, openLog } from './harness.ts'
 import { text } from './model.ts'

@@ -2,8 +2,8 @@
 // missing.
 import { describe, expect, test } from 'vitest'
 import { Random } from '../../src/base/random.ts'
-import type { SaveBatch } from '../../src/ports/index.ts'
-import { entry } from '../../src/raft/index.ts'
+import type { SaveBatch } from '../../src/consensus/ports/index.ts'
+import { entry } from '../../src/consensus/raft/index.ts'
 import { diskWith, FakeDisk } from './fake-disk.ts'
 import { openLog } from './harness.ts'
 import {

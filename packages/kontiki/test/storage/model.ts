@@ -4,8 +4,8 @@
  */
 import * as fc from 'fast-check'
 import { Random } from '../../src/base/random.ts'
-import type { Recovered, SaveBatch } from '../../src/ports/index.ts'
-import { type Entry, entry } from '../../src/raft/index.ts'
+import type { Recovered, SaveBatch } from '../../src/consensus/ports/index.ts'
+import { type Entry, entry } from '../../src/consensus/raft/index.ts'
 
 export const emptyState: Recovered = {
   currentTerm: 0,

@@ -2,14 +2,14 @@
 import { describe, expect, test } from 'vitest'
 import { OptionError } from '../../src/base/options.ts'
 import { Random } from '../../src/base/random.ts'
-import { entry } from '../../src/raft/index.ts'
+import { entry } from '../../src/consensus/raft/index.ts'
 import {
   openSegmentedLog,
   type SegmentedLog,
   type SegmentedLogOptions,
   StorageError,
-} from '../../src/storage/index.ts'
-import { encodeHeader, readSegment } from '../../src/storage/segments.ts'
+} from '../../src/consensus/storage/index.ts'
+import { encodeHeader, readSegment } from '../../src/consensus/storage/segments.ts'
 import { diskWith, FakeDisk } from './fake-disk.ts'
 import { checksum, identity, openLog, recoverText } from './harness.ts'
 

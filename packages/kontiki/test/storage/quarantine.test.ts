@@ -1,7 +1,7 @@
 /** A start quarantines a damaged file only if the other files hold all entries. */
 import { expect, test } from 'vitest'
-import { quarantineRedundant } from '../../src/storage/index.ts'
-import { segmentName } from '../../src/storage/segments.ts'
+import { quarantineRedundant } from '../../src/consensus/storage/index.ts'
+import { segmentName } from '../../src/consensus/storage/segments.ts'
 import { diskWith, FakeDisk } from './fake-disk.ts'
 import { checksum, openLog, recoverState } from './harness.ts'
 import { batch, contentAt, entries, finished, point, wait } from './snapshot-harness.ts'

@@ -1,13 +1,17 @@
 /**
  * A damaged log that is given up and replaced by an empty one
- * (packages/kontiki/src/storage/open-log.ts), and the limit of terms, which shows in which terms it
+ * (packages/kontiki/src/consensus/storage/open-log.ts), and the limit of terms, which shows in which terms it
  * may have voted.
  */
 import { describe, expect, test } from 'vitest'
 import { Random } from '../../src/base/random.ts'
-import type { Recovered, SaveBatch } from '../../src/ports/index.ts'
-import { entry } from '../../src/raft/index.ts'
-import { openSegmentedLog, type SegmentedLog, type StorageError } from '../../src/storage/index.ts'
+import type { Recovered, SaveBatch } from '../../src/consensus/ports/index.ts'
+import { entry } from '../../src/consensus/raft/index.ts'
+import {
+  openSegmentedLog,
+  type SegmentedLog,
+  type StorageError,
+} from '../../src/consensus/storage/index.ts'
 import { diskWith, endsIn, FakeDisk, WorldEnd } from './fake-disk.ts'
 import { checksum, identity, smallSegmentBytes } from './harness.ts'
 

@@ -5,9 +5,9 @@ import { join } from 'node:path'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { noBytes } from '../../src/base/bytes.ts'
 import { Random } from '../../src/base/random.ts'
-import { NodeDisk } from '../../src/disk/index.ts'
-import { entry } from '../../src/raft/index.ts'
-import { FileRepair, openSegmentedLog, SmallFiles } from '../../src/storage/index.ts'
+import { NodeDisk } from '../../src/cluster/disk/index.ts'
+import { entry } from '../../src/consensus/raft/index.ts'
+import { FileRepair, openSegmentedLog, SmallFiles } from '../../src/consensus/storage/index.ts'
 import { checksum, identity } from './harness.ts'
 
 const [closed, current] = ['segment-0000000001.log', 'segment-0000000002.log']

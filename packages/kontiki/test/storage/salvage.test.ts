@@ -1,9 +1,9 @@
 /** What `kontiki recover` reads from a damaged log, compared with what was saved. */
 import { describe, expect, test } from 'vitest'
 import { Random } from '../../src/base/random.ts'
-import { writeCommitted } from '../../src/storage/committed.ts'
-import { type SalvagedEntry, salvageLog } from '../../src/storage/index.ts'
-import { segmentName } from '../../src/storage/segments.ts'
+import { writeCommitted } from '../../src/consensus/storage/committed.ts'
+import { type SalvagedEntry, salvageLog } from '../../src/consensus/storage/index.ts'
+import { segmentName } from '../../src/consensus/storage/segments.ts'
 import { diskWith, FakeDisk, systemError } from './fake-disk.ts'
 import { checksum, openLog } from './harness.ts'
 import { emptyState, randomRun, stateAfter } from './model.ts'

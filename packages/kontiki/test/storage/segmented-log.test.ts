@@ -2,9 +2,9 @@
 // prepared before they are needed, and saves of any size.
 import { describe, expect, test } from 'vitest'
 import { Random } from '../../src/base/random.ts'
-import type { SaveBatch } from '../../src/ports/index.ts'
-import { entry } from '../../src/raft/index.ts'
-import { openSegmentedLog, type SegmentedLog } from '../../src/storage/index.ts'
+import type { SaveBatch } from '../../src/consensus/ports/index.ts'
+import { entry } from '../../src/consensus/raft/index.ts'
+import { openSegmentedLog, type SegmentedLog } from '../../src/consensus/storage/index.ts'
 import { endsIn, FakeDisk, type Step, systemError, WorldEnd } from './fake-disk.ts'
 import { checksum, identity, openLog, recoverState, recoverText } from './harness.ts'
 import { emptyState, text } from './model.ts'

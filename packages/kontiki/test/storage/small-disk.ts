@@ -1,9 +1,9 @@
 /** A disk without room for new files while a test asks for it, and a log on it. */
 import { crc32 } from '../../src/base/crc32.ts'
 import { Random } from '../../src/base/random.ts'
-import type { SaveBatch } from '../../src/ports/index.ts'
-import { entry } from '../../src/raft/index.ts'
-import { openSegmentedLog, type SegmentedLog } from '../../src/storage/index.ts'
+import type { SaveBatch } from '../../src/consensus/ports/index.ts'
+import { entry } from '../../src/consensus/raft/index.ts'
+import { openSegmentedLog, type SegmentedLog } from '../../src/consensus/storage/index.ts'
 import { FakeDisk, type Step, systemError } from './fake-disk.ts'
 
 /** No file can be created while it is full. A removed reserve makes room for one. */

@@ -4,15 +4,15 @@
  * a crash is recorded as plain data.
  */
 import { Random } from '../../src/base/random.ts'
-import type { Recovered, SaveBatch, SnapshotWriter } from '../../src/ports/index.ts'
+import type { Recovered, SaveBatch, SnapshotWriter } from '../../src/consensus/ports/index.ts'
 import {
   configuration,
   type Entry,
   encodeConfiguration,
   entry,
   type SnapshotPoint,
-} from '../../src/raft/index.ts'
-import type { SegmentedLog } from '../../src/storage/index.ts'
+} from '../../src/consensus/raft/index.ts'
+import type { SegmentedLog } from '../../src/consensus/storage/index.ts'
 import { FakeDisk } from './fake-disk.ts'
 import { openLog } from './harness.ts'
 

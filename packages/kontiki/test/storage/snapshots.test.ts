@@ -3,10 +3,14 @@
 import { describe, expect, test, vi } from 'vitest'
 import { crc32 } from '../../src/base/crc32.ts'
 import { Random } from '../../src/base/random.ts'
-import type { SnapshotChunk, SnapshotReader } from '../../src/ports/index.ts'
-import { MemorySnapshots, openSegmentedLog, StorageError } from '../../src/storage/index.ts'
-import { blockBytes, blockPosition } from '../../src/storage/snapshot-files.ts'
-import { readBlocks } from '../../src/storage/snapshot-reader.ts'
+import type { SnapshotChunk, SnapshotReader } from '../../src/consensus/ports/index.ts'
+import {
+  MemorySnapshots,
+  openSegmentedLog,
+  StorageError,
+} from '../../src/consensus/storage/index.ts'
+import { blockBytes, blockPosition } from '../../src/consensus/storage/snapshot-files.ts'
+import { readBlocks } from '../../src/consensus/storage/snapshot-reader.ts'
 import { diskWith, endsIn, FakeDisk, WorldEnd } from './fake-disk.ts'
 import { checksum, identity, openLog } from './harness.ts'
 import {

@@ -2,7 +2,12 @@
 import { crc32 } from 'node:zlib'
 import { describe, expect, test, vi } from 'vitest'
 import { Random } from '../../src/base/random.ts'
-import { countStart, isUnused, readStartRecord, StorageError } from '../../src/storage/index.ts'
+import {
+  countStart,
+  isUnused,
+  readStartRecord,
+  StorageError,
+} from '../../src/consensus/storage/index.ts'
 import { endsIn, FakeDisk, WorldEnd } from './fake-disk.ts'
 
 const logId = '0123456789abcdef'

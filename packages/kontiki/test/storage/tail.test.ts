@@ -2,10 +2,15 @@
 // frame, and what the log does with it.
 import { describe, expect, test } from 'vitest'
 import { Random } from '../../src/base/random.ts'
-import { entry } from '../../src/raft/index.ts'
-import { encodeFrame, encodeSeal, markBytes, RecordBuffer } from '../../src/storage/format.ts'
-import { StorageError } from '../../src/storage/index.ts'
-import { encodeHeader } from '../../src/storage/segments.ts'
+import { entry } from '../../src/consensus/raft/index.ts'
+import {
+  encodeFrame,
+  encodeSeal,
+  markBytes,
+  RecordBuffer,
+} from '../../src/consensus/storage/format.ts'
+import { StorageError } from '../../src/consensus/storage/index.ts'
+import { encodeHeader } from '../../src/consensus/storage/segments.ts'
 import { diskWith, FakeDisk } from './fake-disk.ts'
 import { checksum, openLog } from './harness.ts'
 

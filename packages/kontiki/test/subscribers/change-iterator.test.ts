@@ -1,10 +1,10 @@
 /** The iterator of watches and subscriptions, over a reader whose changes the test supplies. */
 import { expect, test } from 'vitest'
 import { turn } from '../../../../test/harness/waiting.ts'
-import { realClock } from '../../src/library/index.ts'
-import type { KeyValue } from '../../src/store/index.ts'
-import { RawChanges, type Start } from '../../src/store-api/watches/change-iterator.ts'
-import { ChangeReader } from '../../src/store-api/watches/change-reader.ts'
+import { realClock } from '../../src/api/runtime/index.ts'
+import type { KeyValue } from '../../src/store/machine/index.ts'
+import { RawChanges, type Start } from '../../src/store/watches/change-iterator.ts'
+import { ChangeReader } from '../../src/store/watches/change-reader.ts'
 
 class ListReader extends ChangeReader {
   readonly nextRevision = 1

@@ -5,8 +5,8 @@ import { alias, directory, kontiki, open, storeApi } from '../../../../test/harn
 import { prefix } from '../../../../test/harness/store-requests.ts'
 import { writeCertificates } from '../../../server/src/certificates/authority.ts'
 import type { MemberStore, Store } from '../../src/index.ts'
-import type { AccessChange } from '../../src/store/index.ts'
-import type { RunningStore } from '../../src/store-api/index.ts'
+import type { AccessChange } from '../../src/store/machine/index.ts'
+import type { RunningStore } from '../../src/store/open-store/index.ts'
 
 export interface Place {
   readonly member: MemberStore

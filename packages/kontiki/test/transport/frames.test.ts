@@ -6,15 +6,15 @@ import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { Random } from '../../src/base/random.ts'
 import { isName } from '../../src/base/server-address.ts'
-import { type Hello, refusalCodes, type ServerIdentity } from '../../src/ports/index.ts'
-import { ByteBudget } from '../../src/transport/byte-budget.ts'
-import { batchBytesMax, FrameReader, SendQueue } from '../../src/transport/framing.ts'
+import { ByteBudget } from '../../src/cluster/transport/byte-budget.ts'
+import { batchBytesMax, FrameReader, SendQueue } from '../../src/cluster/transport/framing.ts'
 import {
   decodeControlFrame,
   encodeHello,
   encodeRefusal,
   encodeWelcome,
-} from '../../src/transport/handshake.ts'
+} from '../../src/cluster/transport/handshake.ts'
+import { type Hello, refusalCodes, type ServerIdentity } from '../../src/consensus/ports/index.ts'
 
 interface Frame {
   readonly bytes: Uint8Array

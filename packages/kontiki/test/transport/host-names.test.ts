@@ -2,8 +2,8 @@
 import dns, { type LookupAddress } from 'node:dns'
 import { createServer } from 'node:net'
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { addressesIn, HostNames, slowLookupMs } from '../../src/transport/host-names.ts'
-import { TcpDialer } from '../../src/transport/index.ts'
+import { addressesIn, HostNames, slowLookupMs } from '../../src/cluster/transport/host-names.ts'
+import { TcpDialer } from '../../src/cluster/transport/index.ts'
 
 const at = (address: string): LookupAddress[] => [{ address, family: 4 }]
 

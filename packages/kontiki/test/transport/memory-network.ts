@@ -1,7 +1,7 @@
 /** The simplest transport, which shows what the acceptance suite requires. */
 
 import type { Arrival, TransportCluster } from '../../../../test/harness/transport-acceptance.ts'
-import type { Receive, Transport } from '../../src/ports/transport.ts'
+import type { Receive, Transport } from '../../src/consensus/ports/transport.ts'
 
 class MemoryNetwork {
   readonly #receivers = new Map<string, Receive>()

@@ -4,7 +4,7 @@
  */
 import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { turn, until } from '../../../../test/harness/waiting.ts'
-import { NodeClock, type NodeClockOptions } from '../../src/transport/index.ts'
+import { NodeClock, type NodeClockOptions } from '../../src/cluster/transport/index.ts'
 
 const clocks: NodeClock[] = []
 

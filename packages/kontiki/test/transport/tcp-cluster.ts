@@ -8,15 +8,15 @@ import {
   PeerTransport,
   type PeerTransportOptions,
   type RefusedServer,
-} from '../../src/member/index.ts'
-import { noBoot, type ServerIdentity } from '../../src/ports/index.ts'
+} from '../../src/cluster/member/index.ts'
 import {
   type GivenTcpOptions,
   TcpDialer,
   type TcpDialerOptions,
   TcpListener,
   type TcpListenerOptions,
-} from '../../src/transport/index.ts'
+} from '../../src/cluster/transport/index.ts'
+import { noBoot, type ServerIdentity } from '../../src/consensus/ports/index.ts'
 import { atEnd, End, host } from './tcp-ends.ts'
 
 export interface TcpServerOptions {

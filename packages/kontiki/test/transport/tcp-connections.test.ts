@@ -5,7 +5,7 @@
 import { describe, expect, test } from 'vitest'
 import { freePorts, turn, until } from '../../../../test/harness/waiting.ts'
 import { Random } from '../../src/base/random.ts'
-import { TcpDialer, TcpListener, TransportError } from '../../src/transport/index.ts'
+import { TcpDialer, TcpListener, TransportError } from '../../src/cluster/transport/index.ts'
 import { closing, dial, End, framed, host, rawClient, serve } from './tcp-ends.ts'
 
 const mebi = 1024 * 1024

@@ -6,7 +6,6 @@ import { once } from 'node:events'
 import { connect, type Socket } from 'node:net'
 import { onTestFinished } from 'vitest'
 import { until } from '../../../../test/harness/waiting.ts'
-import type { Connection, ConnectionHandlers, Listener } from '../../src/ports/index.ts'
 import {
   type ConnectionError,
   type GivenTcpOptions,
@@ -14,7 +13,8 @@ import {
   type TcpDialerOptions,
   TcpListener,
   type TcpListenerOptions,
-} from '../../src/transport/index.ts'
+} from '../../src/cluster/transport/index.ts'
+import type { Connection, ConnectionHandlers, Listener } from '../../src/consensus/ports/index.ts'
 
 export const host = '127.0.0.1'
 

@@ -6,8 +6,8 @@ import { type AddressInfo, createServer, type Socket } from 'node:net'
 import { describe, expect, test } from 'vitest'
 import { until } from '../../../../test/harness/waiting.ts'
 import { serversMax } from '../../src/base/server-address.ts'
-import { controlBit } from '../../src/transport/framing.ts'
-import { encodeHello, encodeWelcome } from '../../src/transport/handshake.ts'
+import { controlBit } from '../../src/cluster/transport/framing.ts'
+import { encodeHello, encodeWelcome } from '../../src/cluster/transport/handshake.ts'
 import {
   connected,
   deliver,

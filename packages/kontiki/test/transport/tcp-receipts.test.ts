@@ -3,8 +3,8 @@ import { once } from 'node:events'
 import { type AddressInfo, createServer, type Socket } from 'node:net'
 import { expect, test } from 'vitest'
 import { until } from '../../../../test/harness/waiting.ts'
-import { controlBit } from '../../src/transport/framing.ts'
-import { ping, pong } from '../../src/transport/handshake.ts'
+import { controlBit } from '../../src/cluster/transport/framing.ts'
+import { ping, pong } from '../../src/cluster/transport/handshake.ts'
 import { atEnd, dial, framed, host, rawClient, serve } from './tcp-ends.ts'
 
 const [pingFrame, pongFrame] = [framed(ping, controlBit), framed(pong, controlBit)]

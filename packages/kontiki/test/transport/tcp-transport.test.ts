@@ -5,8 +5,8 @@
 import { type AddressInfo, connect, createServer, type LookupFunction } from 'node:net'
 import { describe, expect, test } from 'vitest'
 import { freePorts, turn, until } from '../../../../test/harness/waiting.ts'
-import { PeerTransport } from '../../src/member/index.ts'
-import { TcpDialer } from '../../src/transport/index.ts'
+import { PeerTransport } from '../../src/cluster/member/index.ts'
+import { TcpDialer } from '../../src/cluster/transport/index.ts'
 import {
   briskly,
   connected,

@@ -1,8 +1,8 @@
 /** Which secrets and tokens are weak, and how the setting is split into secrets. */
 import { createHash, createHmac } from 'node:crypto'
 import { expect, test } from 'vitest'
-import { secretsIn } from '../../src/transport/secret.ts'
-import { weaknessOf } from '../../src/transport/weak-secret.ts'
+import { secretsIn } from '../../src/cluster/transport/secret.ts'
+import { weaknessOf } from '../../src/cluster/transport/weak-secret.ts'
 
 /** The seeds for each generator. `SEEDS=1000000` measures the rate of false refusals. */
 const seedCount = Number(process.env.SEEDS ?? 2000)

@@ -19,7 +19,7 @@ import {
   requestVoteResponse,
   snapshot,
   timeoutNowRequest,
-} from '../../src/raft/index.ts'
+} from '../../src/consensus/raft/index.ts'
 import { peer, us } from './vectors.ts'
 
 /** Small numbers, those at the limits of a varint's lengths, and the largest. */

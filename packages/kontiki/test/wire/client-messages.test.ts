@@ -18,7 +18,7 @@ import {
   explanationLengthMax,
   requestOf,
   responseTo,
-} from '../../src/wire/index.ts'
+} from '../../src/consensus/wire/index.ts'
 import {
   anyClientMessage,
   clientGolden,

@@ -6,13 +6,13 @@ import assert from 'node:assert/strict'
 import { describe, expect, test } from 'vitest'
 import { type Fields, ours } from '../../../../test/harness/reflection.ts'
 import { Random } from '../../src/base/random.ts'
-import { clientContradictionIn } from '../../src/wire/client-codec.ts'
+import { clientContradictionIn } from '../../src/consensus/wire/client-codec.ts'
 import {
   clientInvalidReasons,
   decodeEnvelope,
   encodeClientMessage,
   invalidReasons,
-} from '../../src/wire/index.ts'
+} from '../../src/consensus/wire/index.ts'
 import { clientGolden, clientGoldenNames } from './client-vectors.ts'
 import { fromHex, golden, goldenNames, us } from './vectors.ts'
 

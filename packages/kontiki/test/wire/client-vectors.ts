@@ -4,7 +4,7 @@
  */
 import { readdirSync, readFileSync } from 'node:fs'
 import fc from 'fast-check'
-import * as wire from '../../src/wire/index.ts'
+import * as wire from '../../src/consensus/wire/index.ts'
 import { anyNumber } from './arbitrary.ts'
 import { fromHex, text } from './vectors.ts'
 

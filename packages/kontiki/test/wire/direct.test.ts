@@ -4,11 +4,10 @@
  */
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { encodeSessionRequest } from '../../src/state-machine/index.ts'
-import { defaultRange, encodeStoreRequest, StoreMachine } from '../../src/store/index.ts'
-import { encodeGeneric } from '../../src/wire/client-codec.ts'
-import { decodeGeneric } from '../../src/wire/envelope.ts'
-import { decodeCommon, encodeCommon } from '../../src/wire/fast-client-requests.ts'
+import { encodeSessionRequest } from '../../src/consensus/state-machine/index.ts'
+import { encodeGeneric } from '../../src/consensus/wire/client-codec.ts'
+import { decodeGeneric } from '../../src/consensus/wire/envelope.ts'
+import { decodeCommon, encodeCommon } from '../../src/consensus/wire/fast-client-requests.ts'
 import {
   type ClientMessage,
   clientQueryResponse,
@@ -17,7 +16,8 @@ import {
   decodeEnvelope,
   decodeFromClient,
   encodeClientMessage,
-} from '../../src/wire/index.ts'
+} from '../../src/consensus/wire/index.ts'
+import { defaultRange, encodeStoreRequest, StoreMachine } from '../../src/store/machine/index.ts'
 import { anyClientMessage, clientGolden, clientGoldenNames } from './client-vectors.ts'
 import { text, toHex, us } from './vectors.ts'
 

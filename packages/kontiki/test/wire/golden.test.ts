@@ -3,8 +3,8 @@
  * this meaning. Then each of them is cut short at every place, and every single bit is changed.
  */
 import { describe, expect, test } from 'vitest'
-import { decodeDatagram, invalidReasons } from '../../src/wire/index.ts'
-import { contradictionIn } from '../../src/wire/validation.ts'
+import { decodeDatagram, invalidReasons } from '../../src/consensus/wire/index.ts'
+import { contradictionIn } from '../../src/consensus/wire/validation.ts'
 import { golden, goldenNames, toHex, vectors } from './vectors.ts'
 
 test('every vector has a meaning, and every meaning a vector', () => {

@@ -4,9 +4,13 @@
  */
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import * as generated from '../../src/wire/generated/raft.js'
-import { encodeClientMessage, encodeCommand, encodeMessage } from '../../src/wire/index.ts'
-import { readOneMember, StrictReader } from '../../src/wire/protobuf-reader.ts'
+import * as generated from '../../src/consensus/wire/generated/raft.js'
+import {
+  encodeClientMessage,
+  encodeCommand,
+  encodeMessage,
+} from '../../src/consensus/wire/index.ts'
+import { readOneMember, StrictReader } from '../../src/consensus/wire/protobuf-reader.ts'
 import { anyMessage } from './arbitrary.ts'
 import { anyClientMessage } from './client-vectors.ts'
 

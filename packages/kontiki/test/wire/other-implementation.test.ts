@@ -13,7 +13,7 @@ import {
   textFormat,
   withoutOurs,
 } from '../../../../test/harness/reflection.ts'
-import { decodeDatagram, encodeMessage } from '../../src/wire/index.ts'
+import { decodeDatagram, encodeMessage } from '../../src/consensus/wire/index.ts'
 import { anyMessage } from './arbitrary.ts'
 import { golden, toHex, vectors } from './vectors.ts'
 

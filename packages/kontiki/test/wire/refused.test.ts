@@ -6,8 +6,8 @@ import protobuf from 'protobufjs/minimal.js'
 import { describe, expect, test } from 'vitest'
 import { type Fields, ours } from '../../../../test/harness/reflection.ts'
 import { Random } from '../../src/base/random.ts'
-import { configuration, encodeConfiguration } from '../../src/raft/index.ts'
-import { type Decoded, decodeDatagram, invalidReasons } from '../../src/wire/index.ts'
+import { configuration, encodeConfiguration } from '../../src/consensus/raft/index.ts'
+import { type Decoded, decodeDatagram, invalidReasons } from '../../src/consensus/wire/index.ts'
 import { fromHex, golden, goldenNames, peer, us } from './vectors.ts'
 
 function decode(bytes: Uint8Array): Decoded {

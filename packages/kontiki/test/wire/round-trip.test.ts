@@ -2,7 +2,11 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { AssertionError } from '../../src/base/assert.ts'
-import { appendEntriesAccepted, appendEntriesRequest, entry } from '../../src/raft/index.ts'
+import {
+  appendEntriesAccepted,
+  appendEntriesRequest,
+  entry,
+} from '../../src/consensus/raft/index.ts'
 import {
   appendEntriesOverheadMax,
   commandNameBytesMax,
@@ -11,7 +15,7 @@ import {
   encodeMessage,
   isText,
   sizeOfEntry,
-} from '../../src/wire/index.ts'
+} from '../../src/consensus/wire/index.ts'
 import { anyAppendEntriesRequest, anyCommand, anyMessage } from './arbitrary.ts'
 import { peer, text, us } from './vectors.ts'
 

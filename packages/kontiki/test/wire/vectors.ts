@@ -23,8 +23,8 @@ import {
   requestVoteResponse,
   snapshot,
   timeoutNowRequest,
-} from '../../src/raft/index.ts'
-import { type Decoded, encodeCommand, encodeMessage } from '../../src/wire/index.ts'
+} from '../../src/consensus/raft/index.ts'
+import { type Decoded, encodeCommand, encodeMessage } from '../../src/consensus/wire/index.ts'
 
 const folder = new URL('../golden/', import.meta.url)
 

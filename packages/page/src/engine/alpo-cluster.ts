@@ -7,10 +7,10 @@ import {
   describeMessage,
   isRequest,
   type Message,
-} from '@kontiki/course/internal/alpo'
-import { type AlpoCluster, openAlpoCluster } from '@kontiki/course/internal/alpo-sim/portable'
-import type { SetupCommand } from '@kontiki/testing/internal/sim/portable'
-import type { Entry } from 'kontiki/internal/raft'
+} from '@kontiki/course/internal/alpo/index.js'
+import { type AlpoCluster, openAlpoCluster } from '@kontiki/course/internal/alpo-sim/portable.js'
+import type { SetupCommand } from '@kontiki/testing/internal/sim/portable.js'
+import type { Entry } from 'kontiki/internal/consensus/raft/index.js'
 import { entryView, reuseViewIfEqual, stoppedView } from './raft-cluster.ts'
 import type { EntryView, PeerView, ServerView } from './recording.ts'
 import type { StoryMessage } from './story.ts'

@@ -1,14 +1,14 @@
 /** The simulated cluster of Raft, and the description of its servers and messages as plain data. */
 
-import type { SetupCommand } from '@kontiki/testing/internal/sim/portable'
+import type { SetupCommand } from '@kontiki/testing/internal/sim/portable.js'
 import {
   ScenarioCluster,
   type ScenarioServer,
   setupOf,
   unobserved,
-} from '@kontiki/testing/internal/sim/portable'
+} from '@kontiki/testing/internal/sim/portable.js'
 import { utf8Decode } from 'kontiki/internal/base/bytes.js'
-import type { Recovered } from 'kontiki/internal/ports'
+import type { Recovered } from 'kontiki/internal/consensus/ports/index.js'
 import {
   describeEntry,
   describeMessage,
@@ -16,7 +16,7 @@ import {
   leaderIdOf,
   type Message,
   type RaftState,
-} from 'kontiki/internal/raft'
+} from 'kontiki/internal/consensus/raft/index.js'
 import type { EntryView, PeerView, ServerView, TimerView } from './recording.ts'
 import type { MessageDescription, Subject } from './subject.ts'
 

@@ -2,8 +2,8 @@
  * Makes a recording of real servers from what they report. Reports arrive in the order of their
  * times. The sender's and the receiver's reports of a message are merged into one `Flight`.
  */
-import type { ActionCommand } from '@kontiki/testing/internal/sim/portable'
-import type { Observation, ObservedMessage } from 'kontiki/internal/replica'
+import type { ActionCommand } from '@kontiki/testing/internal/sim/portable.js'
+import type { Observation, ObservedMessage } from 'kontiki/internal/consensus/replica/index.js'
 import {
   type Flight,
   type Moment,

@@ -8,14 +8,18 @@
  * line, or the first action of the user, the cluster runs by itself.
  */
 
-import type { Datagram, RoutedMessage, SetupCommand } from '@kontiki/testing/internal/sim/portable'
+import type {
+  Datagram,
+  RoutedMessage,
+  SetupCommand,
+} from '@kontiki/testing/internal/sim/portable.js'
 import {
   type ActionCommand,
   type Command,
   isSetup,
   parseScenario,
   type Step,
-} from '@kontiki/testing/internal/sim/portable'
+} from '@kontiki/testing/internal/sim/portable.js'
 import { Random } from 'kontiki/internal/base/random.js'
 import { AlpoSubject } from './alpo-cluster.ts'
 import { Guarantees, SplitVotes } from './guarantees.ts'

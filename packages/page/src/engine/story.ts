@@ -3,11 +3,11 @@
  * that each of them follows from. Events without a meaning of their own, such as heartbeats, add
  * nothing.
  */
-import type { ActionCommand } from '@kontiki/testing/internal/sim/portable'
+import type { ActionCommand } from '@kontiki/testing/internal/sim/portable.js'
 
 import { counted } from 'kontiki/internal/base/counted.js'
 import { printable } from 'kontiki/internal/base/printable.js'
-import type { Message } from 'kontiki/internal/raft'
+import type { Message } from 'kontiki/internal/consensus/raft/index.js'
 import { isLeading, isMajority, type News, nameOf, namesOf, type ServerView } from './recording.ts'
 
 /** The event: a message that arrived, a timer or a disk of one server, or commands. */

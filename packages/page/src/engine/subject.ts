@@ -8,7 +8,7 @@ import type {
   ManualServer,
   RoutedMessage,
   Transcript,
-} from '@kontiki/testing/internal/sim/portable'
+} from '@kontiki/testing/internal/sim/portable.js'
 import type { ServerView } from './recording.ts'
 import type { StoryMessage } from './story.ts'
 

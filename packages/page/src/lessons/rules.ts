@@ -13,7 +13,7 @@ export interface Rule {
   readonly name: string
 }
 
-const raft = 'packages/kontiki/src/raft'
+const raft = 'packages/kontiki/src/consensus/raft'
 const alpo = 'course/src/alpo'
 
 export const rules: Readonly<Record<string, Rule>> = {

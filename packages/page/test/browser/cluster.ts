@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs'
 import { connect, createServer, type Server } from 'node:net'
 import { pipeline } from 'node:stream/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { freePorts, type Program, StoreProcesses } from '@kontiki/testing/internal/process'
+import { freePorts, type Program, StoreProcesses } from '@kontiki/testing/internal/process/index.js'
 import { connectStore, openAdmin, type Store, textCodec } from 'kontiki'
 
 /** The speed of each connection to `c` while its link is slow. */

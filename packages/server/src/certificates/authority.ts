@@ -5,9 +5,8 @@ import { existsSync, mkdirSync, renameSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import type { TlsOptions } from 'node:tls'
 import type { TlsFiles } from 'kontiki'
-import { readTextFile, retryWhileInUse } from 'kontiki/internal/disk'
-import { tlsFilesIn } from 'kontiki/internal/library'
-import { root } from 'kontiki/internal/store'
+import { tlsFilesIn } from 'kontiki/internal/api/settings/index.js'
+import { readTextFile, retryWhileInUse } from 'kontiki/internal/cluster/disk/index.js'
 import {
   authorityName,
   authorityPurposes,
@@ -15,7 +14,8 @@ import {
   clusterOf,
   dayMs,
   purposesOf,
-} from 'kontiki/internal/transport'
+} from 'kontiki/internal/cluster/transport/index.js'
+import { root } from 'kontiki/internal/store/machine/index.js'
 import { systemReason } from '../cli/errors.ts'
 
 /** The server or client that a certificate is issued to. A client has no host. */

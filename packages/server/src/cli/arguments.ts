@@ -22,8 +22,8 @@ import {
   ServerListError,
   serversMax,
 } from 'kontiki/internal/base/server-address.js'
-import { readTextFile, UndecodableText, userPath } from 'kontiki/internal/disk'
-import { tlsForSecrets } from 'kontiki/internal/transport'
+import { readTextFile, UndecodableText, userPath } from 'kontiki/internal/cluster/disk/index.js'
+import { tlsForSecrets } from 'kontiki/internal/cluster/transport/index.js'
 import { systemReason } from './errors.ts'
 
 /** Lets a command accept choices in any case, and `~` in each `<dir>`, `<file>` and `<path>`. */
@@ -226,7 +226,7 @@ export function acceptDiscover(command: Command): void {
   command.hook('preAction', async () => {
     const { discover, servers } = command.opts<{ discover?: string; servers?: string }>()
     if (discover === undefined || servers !== undefined) return
-    const { addressSource } = await import('kontiki/internal/library')
+    const { addressSource } = await import('kontiki/internal/api/runtime/index.js')
     const addresses = await addressSource(discover).lookUp()
     if (addresses.length === 0) throw new Error('--discover gives no address')
     command.setOptionValue('servers', addresses.join(','))
@@ -246,7 +246,7 @@ export function acceptDataDir(command: Command): void {
       if (command.getOptionValueSource(name) !== 'cli') continue
       command.error(`error: use --data-dir or --${name}, not both`)
     }
-    const { statusIn } = await import('kontiki/internal/library')
+    const { statusIn } = await import('kontiki/internal/api/sharing/index.js')
     const { addresses } = await statusIn(dataDir)
     const servers = Object.entries(addresses).map(([id, address]) => `${id}=${address}`)
     command.setOptionValue('servers', servers.join(','))

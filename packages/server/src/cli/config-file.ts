@@ -5,7 +5,7 @@
 import { type Command, InvalidArgumentError, type Option } from 'commander'
 import { nearestName } from 'kontiki/internal/base/options.js'
 import { parseSwitch } from 'kontiki/internal/base/quantities.js'
-import { readTextFile } from 'kontiki/internal/disk'
+import { readTextFile } from 'kontiki/internal/cluster/disk/index.js'
 import { isMap, isScalar, isSeq, LineCounter, type ParsedNode, parseDocument } from 'yaml'
 import { encodingProblem, variableOf } from './arguments.ts'
 import { systemReason } from './errors.ts'

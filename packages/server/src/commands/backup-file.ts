@@ -9,7 +9,7 @@ import {
   paddingAfter,
   partsOf,
   type ReadableFile,
-} from 'kontiki/internal/library'
+} from 'kontiki/internal/api/open-client/index.js'
 import { systemReason } from '../cli/errors.ts'
 
 function withReadError<Result>(file: string, action: () => Result): Result {

@@ -3,13 +3,13 @@ import { createHmac, hash } from 'node:crypto'
 import { statfsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Command, Option } from 'commander'
-import { noSpaceText, sizeText } from 'kontiki/internal/base/space.js'
 import {
   type BackupHeader,
   checkedDigest,
-  ownName,
   type ReadableFile,
-} from 'kontiki/internal/library'
+} from 'kontiki/internal/api/open-client/index.js'
+import { markStore, ownName } from 'kontiki/internal/api/open-server/index.js'
+import { noSpaceText, sizeText } from 'kontiki/internal/base/space.js'
 import {
   backupMark,
   indexAfterRestore,
@@ -17,10 +17,9 @@ import {
   storeHeaderIn,
   withRevision,
   withStoreHeader,
-} from 'kontiki/internal/member'
-import { emptyConfiguration, encodeConfiguration } from 'kontiki/internal/raft'
-import type { ClusterRecord, SegmentedLog } from 'kontiki/internal/storage'
-import { markStore } from 'kontiki/internal/store-api'
+} from 'kontiki/internal/cluster/member/index.js'
+import { emptyConfiguration, encodeConfiguration } from 'kontiki/internal/consensus/raft/index.js'
+import type { ClusterRecord, SegmentedLog } from 'kontiki/internal/consensus/storage/index.js'
 import { serverName } from '../cli/arguments.ts'
 import { complain } from '../cli/errors.ts'
 import { bcryptCosts, EtcdSnapshot, isBcrypt, isBolt, nameOf } from '../etcd/index.ts'

@@ -3,8 +3,8 @@
  */
 
 import { Command } from 'commander'
-import { type Entry, isSameEntry, type LogIndex } from 'kontiki/internal/raft'
-import type { InspectedLog, Inspection } from 'kontiki/internal/storage'
+import { type Entry, isSameEntry, type LogIndex } from 'kontiki/internal/consensus/raft/index.js'
+import type { InspectedLog, Inspection } from 'kontiki/internal/consensus/storage/index.js'
 import { printLines } from '../cli/output.ts'
 import { entryJson, inspect, noEntriesText, problemsOf } from './inspect.ts'
 

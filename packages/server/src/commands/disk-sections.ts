@@ -1,12 +1,12 @@
 /** Finds the on-disk state machines in the content of a snapshot. */
 import { utf8Decode } from 'kontiki/internal/base/bytes.js'
-import type { LogIndex } from 'kontiki/internal/raft'
+import type { LogIndex } from 'kontiki/internal/consensus/raft/index.js'
 import {
   diskFeature,
   jsonCodec,
   SectionReader,
   SnapshotError,
-} from 'kontiki/internal/state-machine'
+} from 'kontiki/internal/consensus/state-machine/index.js'
 
 /** What a snapshot records about the files of a state machine. */
 export interface FileMark {

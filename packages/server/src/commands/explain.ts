@@ -3,7 +3,8 @@
  * were refused recently. It also reports the problems of job queues.
  */
 import type { Command } from 'commander'
-import { StoreClient, surveyQueues } from 'kontiki/internal/store-api'
+import { StoreClient } from 'kontiki/internal/store/open-store/index.js'
+import { surveyQueues } from 'kontiki/internal/store/queues/index.js'
 import { accessSettings, addressList } from '../cli/arguments.ts'
 import { type Paint, printLines } from '../cli/output.ts'
 import { type ClusterView, clustersIn, viewOf } from '../diagnosis/cluster-view.ts'

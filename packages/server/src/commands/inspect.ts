@@ -6,22 +6,26 @@ import { Command, Option } from 'commander'
 import { utf8Decode } from 'kontiki/internal/base/bytes.js'
 import { counted } from 'kontiki/internal/base/counted.js'
 import { isBytes } from 'kontiki/internal/base/realms.js'
-import { directoryHolder, ReadOnlyDisk, requireComplete } from 'kontiki/internal/disk'
+import {
+  directoryHolder,
+  ReadOnlyDisk,
+  requireComplete,
+} from 'kontiki/internal/cluster/disk/index.js'
 import {
   type Configuration,
   decodeConfiguration,
   describeConfiguration,
   type Entry,
   type Snapshot,
-} from 'kontiki/internal/raft'
-import { decodeSessionCommand } from 'kontiki/internal/state-machine'
+} from 'kontiki/internal/consensus/raft/index.js'
+import { decodeSessionCommand } from 'kontiki/internal/consensus/state-machine/index.js'
 import {
   type ClusterRecord,
   type InspectedLog,
   type Inspection,
   inspectDirectory,
-} from 'kontiki/internal/storage'
-import { decodeStoreCommand, decodeTransactions } from 'kontiki/internal/store'
+} from 'kontiki/internal/consensus/storage/index.js'
+import { decodeStoreCommand, decodeTransactions } from 'kontiki/internal/store/machine/index.js'
 import { wholeNumber } from '../cli/arguments.ts'
 import { complain, systemReason } from '../cli/errors.ts'
 import { printLines } from '../cli/output.ts'

@@ -3,8 +3,8 @@
  * and all entries before it (§3.5). The merge starts at the most up-to-date entry (§3.6.1), and
  * works backwards from there.
  */
-import type { Entry, LogIndex, Term } from 'kontiki/internal/raft'
-import type { SalvagedEntry, SalvagedLog } from 'kontiki/internal/storage'
+import type { Entry, LogIndex, Term } from 'kontiki/internal/consensus/raft/index.js'
+import type { SalvagedEntry, SalvagedLog } from 'kontiki/internal/consensus/storage/index.js'
 
 type Range = [from: LogIndex, through: LogIndex]
 

@@ -11,9 +11,9 @@ import {
   lockDirectory,
   NodeDisk,
   syncPath,
-} from 'kontiki/internal/disk'
-import type { SaveBatch } from 'kontiki/internal/ports'
-import { type SnapshotPoint, snapshot } from 'kontiki/internal/raft'
+} from 'kontiki/internal/cluster/disk/index.js'
+import type { SaveBatch } from 'kontiki/internal/consensus/ports/index.js'
+import { type SnapshotPoint, snapshot } from 'kontiki/internal/consensus/raft/index.js'
 import {
   type ClusterRecord,
   clusterRecordName,
@@ -21,7 +21,7 @@ import {
   openSegmentedLog,
   type SegmentedLog,
   writeClusterRecord,
-} from 'kontiki/internal/storage'
+} from 'kontiki/internal/consensus/storage/index.js'
 import { systemReason } from '../cli/errors.ts'
 
 interface NewDirectory {

@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto'
 import { stat } from 'node:fs/promises'
 import { basename, dirname } from 'node:path'
-import { removeAbandoned } from 'kontiki/internal/disk'
+import { removeAbandoned } from 'kontiki/internal/cluster/disk/index.js'
 
 /** Returns a new temporary path beside `file`, and removes those that earlier runs have left. */
 export function newPartialPath(file: string): string {

@@ -2,19 +2,19 @@
 import { createInterface } from 'node:readline'
 import { Argument, Command } from 'commander'
 import { type Job, type JobFilter, jsonCodec, KontikiError, type Queue, Store } from 'kontiki'
+import { quoted } from 'kontiki/internal/api/settings/index.js'
 import { counted } from 'kontiki/internal/base/counted.js'
 import { OptionError } from 'kontiki/internal/base/options.js'
 import { printable } from 'kontiki/internal/base/printable.js'
-import { quoted } from 'kontiki/internal/library'
+import { StoreClient } from 'kontiki/internal/store/open-store/index.js'
 import {
   announcementOf,
   checkIdentifier,
   clearableStates,
   jobFilters,
   jobStates,
-  StoreClient,
   surveyQueues,
-} from 'kontiki/internal/store-api'
+} from 'kontiki/internal/store/queues/index.js'
 import { accessSettings, addressList, type ClusterFlags, wholeNumber } from '../cli/arguments.ts'
 import { complain, reasonFor } from '../cli/errors.ts'
 import { printLines, tableLines } from '../cli/output.ts'

@@ -8,18 +8,21 @@ import { cp, readdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { crc32 } from 'node:zlib'
 import { Command } from 'commander'
-import { noBytes } from 'kontiki/internal/base/bytes.js'
-import { hostAndPort } from 'kontiki/internal/base/server-address.js'
-import { ReadOnlyDisk, syncPath } from 'kontiki/internal/disk'
-import { MigratingStore, migrationCommand } from 'kontiki/internal/key-value'
 import {
   hasAdditionalMachines,
   hasMigratedStore,
   hasStore,
-  machinesFolder,
   markStore,
-} from 'kontiki/internal/library'
-import { indexAfterRestore, snapshotAfter, withRevision } from 'kontiki/internal/member'
+} from 'kontiki/internal/api/open-server/index.js'
+import { noBytes } from 'kontiki/internal/base/bytes.js'
+import { hostAndPort } from 'kontiki/internal/base/server-address.js'
+import { ReadOnlyDisk, syncPath } from 'kontiki/internal/cluster/disk/index.js'
+import {
+  indexAfterRestore,
+  machinesFolder,
+  snapshotAfter,
+  withRevision,
+} from 'kontiki/internal/cluster/member/index.js'
 import {
   type Configuration,
   decodeConfiguration,
@@ -29,14 +32,15 @@ import {
   entry,
   makeConfiguration,
   type SnapshotPoint,
-} from 'kontiki/internal/raft'
+} from 'kontiki/internal/consensus/raft/index.js'
 import {
   committedName,
   incarnationOfLog,
   type SegmentedLog,
   snapshotContent,
   withOnlyReplayRecords,
-} from 'kontiki/internal/storage'
+} from 'kontiki/internal/consensus/storage/index.js'
+import { MigratingStore, migrationCommand } from 'kontiki/internal/store/machine/index.js'
 import { addressText, serverName } from '../cli/arguments.ts'
 import { tableLines } from '../cli/output.ts'
 import { databaseName } from '../service/settings.ts'

@@ -4,14 +4,14 @@
  */
 import { crc32 } from 'node:zlib'
 import { hostAndPort, quoted } from 'kontiki/internal/base/server-address.js'
-import type { ReadableDisk } from 'kontiki/internal/ports'
+import type { ReadableDisk } from 'kontiki/internal/consensus/ports/index.js'
 import {
   type Configuration,
   decodeConfiguration,
   type Entry,
   incarnationOf,
   majorityOf,
-} from 'kontiki/internal/raft'
+} from 'kontiki/internal/consensus/raft/index.js'
 import {
   type InspectedLog,
   type Inspection,
@@ -19,7 +19,7 @@ import {
   isUnusableLog,
   type SalvagedLog,
   salvageLog,
-} from 'kontiki/internal/storage'
+} from 'kontiki/internal/consensus/storage/index.js'
 import { isBeingRebuilt, problemsOf } from './inspect.ts'
 import { describeRange, type MergedLog, mergeLogs } from './merged-log.ts'
 import {

@@ -3,7 +3,7 @@ import { open, rm } from 'node:fs/promises'
 import { Command } from 'commander'
 import { type Admin, openAdmin } from 'kontiki'
 import { isOutOfSpace, noSpaceText, sizeText } from 'kontiki/internal/base/space.js'
-import { renameDurably, syncFile } from 'kontiki/internal/disk'
+import { renameDurably, syncFile } from 'kontiki/internal/cluster/disk/index.js'
 import {
   accessSettings,
   addressList,

@@ -5,9 +5,13 @@ import { rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { revision2 } from '@kontiki/sqlite/internal'
 import { openAdmin } from 'kontiki'
+import {
+  backupHashBytes,
+  damaged,
+  type ReadableFile,
+} from 'kontiki/internal/api/open-client/index.js'
 import { sizeText } from 'kontiki/internal/base/space.js'
-import { backupHashBytes, damaged, type ReadableFile } from 'kontiki/internal/library'
-import { diskFeature } from 'kontiki/internal/state-machine'
+import { diskFeature } from 'kontiki/internal/consensus/state-machine/index.js'
 import { accessSettings, addressList, type ClusterFlags } from '../cli/arguments.ts'
 import { isSqliteFile } from './backup-databases.ts'
 import { openBackupFile, readBackup } from './backup-file.ts'

@@ -1,6 +1,6 @@
 /** Parses the commands `.backup` and `.dump`. */
 import { unquoted } from 'kontiki/internal/base/quantities.js'
-import { userPath } from 'kontiki/internal/disk'
+import { userPath } from 'kontiki/internal/cluster/disk/index.js'
 
 export type ExportRequest =
   | { readonly kind: 'file'; readonly path: string }

@@ -15,7 +15,7 @@ import {
   replaceDatabase,
 } from '@kontiki/sqlite/internal'
 import { isOutOfSpace, noSpaceText, sizeText } from 'kontiki/internal/base/space.js'
-import { syncPath } from 'kontiki/internal/disk'
+import { syncPath } from 'kontiki/internal/cluster/disk/index.js'
 import { systemReason } from '../cli/errors.ts'
 import { printLines, printSql, showProgress } from '../cli/output.ts'
 import { interruptible } from '../cli/signals.ts'

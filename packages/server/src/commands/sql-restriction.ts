@@ -1,6 +1,6 @@
 /** Keeps the port of `kontiki sql --listen --user` from allowing more than its user may do. */
 import type { KontikiError } from 'kontiki'
-import type { StoreClient } from 'kontiki/internal/store-api'
+import type { StoreClient } from 'kontiki/internal/store/open-store/index.js'
 import { reasonFor } from '../cli/errors.ts'
 import type { Handler } from '../service/libsql-http.ts'
 

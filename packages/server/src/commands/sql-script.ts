@@ -5,7 +5,7 @@ import {
   splitScript,
   tokensOf,
 } from '@kontiki/sqlite/internal'
-import { UserTextDecoder } from 'kontiki/internal/disk'
+import { UserTextDecoder } from 'kontiki/internal/cluster/disk/index.js'
 import { sqliteMagic } from './backup-databases.ts'
 
 /** Yields the statements of a script. Carriage returns stay, because a string can contain them. */

@@ -23,8 +23,8 @@ import { type ClientSettings, connectStore, KontikiError, type OperationSettings
 import { printable } from 'kontiki/internal/base/printable.js'
 import { isBytes } from 'kontiki/internal/base/realms.js'
 import { sizeText } from 'kontiki/internal/base/space.js'
-import { userPath } from 'kontiki/internal/disk'
-import { StoreClient } from 'kontiki/internal/store-api'
+import { userPath } from 'kontiki/internal/cluster/disk/index.js'
+import { StoreClient } from 'kontiki/internal/store/open-store/index.js'
 import {
   accessSettings,
   addressList,

@@ -7,9 +7,9 @@ import { Command } from 'commander'
 import { bytesCodecs, type Client, openClient, type ServerReport, type ServerStatus } from 'kontiki'
 import { counted } from 'kontiki/internal/base/counted.js'
 import { printable } from 'kontiki/internal/base/printable.js'
+import { noAddress } from 'kontiki/internal/base/server-address.js'
 import { sizeText } from 'kontiki/internal/base/space.js'
-import { noAddress } from 'kontiki/internal/library'
-import { shortageTexts } from 'kontiki/internal/store'
+import { shortageTexts } from 'kontiki/internal/store/machine/index.js'
 import {
   accessSettings,
   addressList,

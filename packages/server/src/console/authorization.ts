@@ -4,8 +4,9 @@
  * disk space.
  */
 import { StoreError } from 'kontiki'
-import { anonymous, type Principal } from 'kontiki/internal/store'
-import type { RunningStore, StoreConnection } from 'kontiki/internal/store-api'
+import type { StoreConnection } from 'kontiki/internal/store/connection/index.js'
+import { anonymous, type Principal } from 'kontiki/internal/store/machine/index.js'
+import type { RunningStore } from 'kontiki/internal/store/open-store/index.js'
 
 /** The interval at which the leader confirms the rights of the animation's viewer. */
 const recheckEveryMs = 1000

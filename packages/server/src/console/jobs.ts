@@ -1,14 +1,14 @@
 /** Reads the jobs of a queue: a page with the starts of their texts, or one complete job. */
 import { KontikiError, OptionError } from 'kontiki'
+import { bytesOf } from 'kontiki/internal/store/protocol/index.js'
 import {
-  bytesOf,
   countJobs,
   type Job,
   jobFilters,
   listJobs,
   type QueueReader,
   readJob,
-} from 'kontiki/internal/store-api'
+} from 'kontiki/internal/store/queues/index.js'
 import { previewOf } from './keys.ts'
 import type { JobDetails, JobPage, JobRow, ShownJob } from './messages.ts'
 

@@ -4,7 +4,7 @@
  */
 import { StoreError } from 'kontiki'
 import { compareBytes, concatBytes } from 'kontiki/internal/base/bytes.js'
-import { servesStaleReads } from 'kontiki/internal/replica'
+import { servesStaleReads } from 'kontiki/internal/consensus/replica/index.js'
 import {
   type KeyRange,
   type KeyValue,
@@ -12,8 +12,8 @@ import {
   type PageRequest,
   type Principal,
   type RangeRequest,
-} from 'kontiki/internal/store'
-import type { RunningStore } from 'kontiki/internal/store-api'
+} from 'kontiki/internal/store/machine/index.js'
+import type { RunningStore } from 'kontiki/internal/store/open-store/index.js'
 import type { Base64, KeyDetails, KeyPage, Preview } from './messages.ts'
 
 const rowsMax = 50

@@ -1,5 +1,7 @@
 /** Lists the leases of this server's store. Only the leader tracks their remaining times. */
-import type { RunningStore, StoreConnection } from 'kontiki/internal/store-api'
+
+import type { StoreConnection } from 'kontiki/internal/store/connection/index.js'
+import type { RunningStore } from 'kontiki/internal/store/open-store/index.js'
 import { leaseName } from './keys.ts'
 import type { LeasePage, LeaseRow, LeaseTimes } from './messages.ts'
 

@@ -6,14 +6,15 @@
 import { counted } from 'kontiki/internal/base/counted.js'
 import { printable } from 'kontiki/internal/base/printable.js'
 import { Pace, type Steps } from 'kontiki/internal/base/steps.js'
-import { clusterMember, defaultRange, type KeyValue } from 'kontiki/internal/store'
+import { decodeHolder, LockQueue } from 'kontiki/internal/store/locks/index.js'
 import {
-  decodeHolder,
-  LockQueue,
+  clusterMember,
+  defaultRange,
+  type KeyValue,
   lockLeaseId,
-  type RunningStore,
   tasksPrefix,
-} from 'kontiki/internal/store-api'
+} from 'kontiki/internal/store/machine/index.js'
+import type { RunningStore } from 'kontiki/internal/store/open-store/index.js'
 import { base64, hasUsableCopy, leaseName, previewOf, readRange } from './keys.ts'
 import { firstFew, leaseTimesOf } from './leases.ts'
 import type { Instance, LockCandidate, LockList, LockRow, ShownFinding } from './messages.ts'

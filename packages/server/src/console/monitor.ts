@@ -4,8 +4,9 @@
  * so that a newly opened console can still show the last minutes.
  */
 import { KontikiError, type ServerReport, type ServerStatus } from 'kontiki'
-import { noAddress, type ObservingClient } from 'kontiki/internal/library'
-import type { RunningStore } from 'kontiki/internal/store-api'
+import type { ObservingClient } from 'kontiki/internal/api/open-client/index.js'
+import { noAddress } from 'kontiki/internal/base/server-address.js'
+import type { RunningStore } from 'kontiki/internal/store/open-store/index.js'
 import {
   type ClusterView,
   clustersIn,

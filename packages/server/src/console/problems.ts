@@ -1,7 +1,7 @@
 /** Summarizes the problems of a cluster for the console's health line, the worst first. */
-import { whyWritesLackSpace } from 'kontiki/internal/host'
-import { majorityOf } from 'kontiki/internal/raft'
-import { shortageTexts } from 'kontiki/internal/store'
+import { whyWritesLackSpace } from 'kontiki/internal/cluster/host/index.js'
+import { majorityOf } from 'kontiki/internal/consensus/raft/index.js'
+import { shortageTexts } from 'kontiki/internal/store/machine/index.js'
 import { answeringVoters, type ClusterView } from '../diagnosis/cluster-view.ts'
 import { type Finding, fault, leaderFindings } from '../diagnosis/findings.ts'
 import { quotaLine } from '../diagnosis/resources.ts'

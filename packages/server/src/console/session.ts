@@ -10,28 +10,25 @@ import {
   StoreError,
 } from 'kontiki'
 import { counted } from 'kontiki/internal/base/counted.js'
-import { noAddress } from 'kontiki/internal/library'
+import { noAddress } from 'kontiki/internal/base/server-address.js'
+import { randomLeaseId, type StoreConnection } from 'kontiki/internal/store/connection/index.js'
+import { exists } from 'kontiki/internal/store/locks/index.js'
 import {
   type Condition,
   type KeyRange,
   keysWithPrefix,
   type Operation,
   type Principal,
-} from 'kontiki/internal/store'
+} from 'kontiki/internal/store/machine/index.js'
+import type { RunningStore } from 'kontiki/internal/store/open-store/index.js'
+import { bytesOf, putOf, textOf } from 'kontiki/internal/store/protocol/index.js'
 import {
-  bytesOf,
-  exists,
-  putOf,
   QueueKeys,
   type QueueReader,
-  type RunningStore,
-  randomLeaseId,
   retryJob,
-  type StoreConnection,
   surveyQueues,
-  taskKeys,
-  textOf,
-} from 'kontiki/internal/store-api'
+} from 'kontiki/internal/store/queues/index.js'
+import { taskKeys } from 'kontiki/internal/store/tasks/index.js'
 import { localStoreReader, queueChecks, queueTitle } from '../diagnosis/queues.ts'
 import { hasCredential, requireAtLeader, storeOf } from './authorization.ts'
 import { readJobDetails, readJobPage } from './jobs.ts'

@@ -2,9 +2,9 @@
 
 import { type Database, defineDatabase, SqlError, type SqlValue } from '@kontiki/sqlite'
 import { isRead, tokensOf } from '@kontiki/sqlite/internal'
+import type { ByteClient } from 'kontiki/internal/api/calls/index.js'
 import { isBytes } from 'kontiki/internal/base/realms.js'
-import type { ByteClient } from 'kontiki/internal/library'
-import { withMachines } from 'kontiki/internal/store-api'
+import { withMachines } from 'kontiki/internal/store/open-store/index.js'
 import type { SqlCell, SqlResult, TablePage } from './messages.ts'
 
 const queryRowsMax = 200

@@ -1,20 +1,23 @@
 /** Lists the tasks of `store.every` from this server's store, and reports those that fail. */
 import { printable } from 'kontiki/internal/base/printable.js'
 import { Pace, type Steps } from 'kontiki/internal/base/steps.js'
-import { clusterMember, type KeyValue, keysWithPrefix } from 'kontiki/internal/store'
+import { decodeHolder } from 'kontiki/internal/store/locks/index.js'
 import {
-  bytesOf,
-  decodeHolder,
+  clusterMember,
+  type KeyValue,
+  keysWithPrefix,
+  tasksPrefix,
+} from 'kontiki/internal/store/machine/index.js'
+import type { RunningStore } from 'kontiki/internal/store/open-store/index.js'
+import { bytesOf, textOf } from 'kontiki/internal/store/protocol/index.js'
+import {
   decodeTaskStatus,
   earliestSlotAfter,
   lostRun,
-  type RunningStore,
   scheduleOf,
   type TaskStatus,
   taskKeys,
-  tasksPrefix,
-  textOf,
-} from 'kontiki/internal/store-api'
+} from 'kontiki/internal/store/tasks/index.js'
 import { readRange } from './keys.ts'
 import type { ShownFinding, TaskList, TaskRow } from './messages.ts'
 

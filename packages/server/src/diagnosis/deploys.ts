@@ -1,5 +1,8 @@
 /** What the status of the servers shows about a deploy: failing migrations, and rollbacks. */
-import { featuresOfMachine, neededFeatures } from 'kontiki/internal/state-machine'
+import {
+  featuresOfMachine,
+  neededFeatures,
+} from 'kontiki/internal/consensus/state-machine/index.js'
 import type { ClusterView } from './cluster-view.ts'
 
 /** Matches the names of features that a user's program defines, unlike those of Kontiki itself. */

@@ -5,10 +5,10 @@
  */
 
 import type { ServerStatus } from 'kontiki'
+import { whyUnhealthy } from 'kontiki/internal/api/runtime/index.js'
 import { counted } from 'kontiki/internal/base/counted.js'
-import { damagedPagesIn, whyWritesLackSpace } from 'kontiki/internal/host'
-import { whyUnhealthy } from 'kontiki/internal/library'
-import { majorityOf } from 'kontiki/internal/raft'
+import { damagedPagesIn, whyWritesLackSpace } from 'kontiki/internal/cluster/host/index.js'
+import { majorityOf } from 'kontiki/internal/consensus/raft/index.js'
 import {
   answeringText,
   answeringVoters,

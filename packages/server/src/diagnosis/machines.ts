@@ -1,6 +1,10 @@
 /** The state machines and databases of a cluster, from the status of its servers. */
 import type { ServerStatus } from 'kontiki'
-import { diskFeature, type Features, featuresOfMachine } from 'kontiki/internal/state-machine'
+import {
+  diskFeature,
+  type Features,
+  featuresOfMachine,
+} from 'kontiki/internal/consensus/state-machine/index.js'
 import { type ClusterView, highest } from './cluster-view.ts'
 import { type WriteLockSummary, writeLockOf } from './write-locks.ts'
 

@@ -3,8 +3,9 @@ import { setImmediate as nextTurn } from 'node:timers/promises'
 import { StoreError } from 'kontiki'
 import { counted } from 'kontiki/internal/base/counted.js'
 import { printable } from 'kontiki/internal/base/printable.js'
-import { clusterMember, type Principal, withArrays } from 'kontiki/internal/store'
-import type { QueueFigures, RunningStore, StoreReader } from 'kontiki/internal/store-api'
+import { clusterMember, type Principal, withArrays } from 'kontiki/internal/store/machine/index.js'
+import type { RunningStore } from 'kontiki/internal/store/open-store/index.js'
+import type { QueueFigures, StoreReader } from 'kontiki/internal/store/queues/index.js'
 import { type Finding, fault, note } from './findings.ts'
 
 /** A queue without a worker is reported once a job has been due this long. Restarts take less. */

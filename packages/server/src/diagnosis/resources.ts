@@ -1,7 +1,12 @@
 /** What a cluster can run out of: the quota of its store, and the validity of its certificates. */
 
 import { sizeText } from 'kontiki/internal/base/space.js'
-import { type Shortage, type StoreStats, shortageOf, shortageTexts } from 'kontiki/internal/store'
+import {
+  type Shortage,
+  type StoreStats,
+  shortageOf,
+  shortageTexts,
+} from 'kontiki/internal/store/machine/index.js'
 import type { ClusterView } from './cluster-view.ts'
 
 const expiryWarningMs = 7 * 24 * 60 * 60_000

@@ -1,7 +1,7 @@
 /** Reads the data directory of a stopped member of etcd, and changes nothing in it. */
 import { createHash } from 'node:crypto'
 import { join } from 'node:path'
-import { firstQuotaBytes } from 'kontiki/internal/store'
+import { firstQuotaBytes } from 'kontiki/internal/store/machine/index.js'
 import { openEtcdSnapshot } from '../commands/backup.ts'
 import { openBackupFile } from '../commands/backup-file.ts'
 import { type EtcdMember, lastRaftSnapshot, membersOf } from './members.ts'

@@ -3,7 +3,7 @@
  * saves its database only ten times a second, and answers clients before that. The entries are
  * `InternalRaftRequest` of etcd's api/etcdserverpb/raft_internal.proto.
  */
-import { SessionMachine } from 'kontiki/internal/state-machine'
+import { SessionMachine } from 'kontiki/internal/consensus/state-machine/index.js'
 import {
   anonymous,
   clusterMember,
@@ -12,7 +12,7 @@ import {
   type StoreErrorCode,
   StoreMachine,
   ttlSecondsMax,
-} from 'kontiki/internal/store'
+} from 'kontiki/internal/store/machine/index.js'
 import { decode, type EtcdSnapshot, operationOf } from '../etcd/index.ts'
 import { Fields } from './fields.ts'
 import type { WalEntry } from './wal.ts'

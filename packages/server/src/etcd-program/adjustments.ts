@@ -1,6 +1,6 @@
 /** Adjusts flag values that etcd accepts but this program cannot honour, with a warning each. */
 import { parseDuration, parseSize, parseWholeNumber } from 'kontiki/internal/base/quantities.js'
-import { rangesMax, transactionPartsMax } from 'kontiki/internal/store'
+import { rangesMax, transactionPartsMax } from 'kontiki/internal/store/machine/index.js'
 import { bcryptCosts } from '../etcd/index.ts'
 import type { GeneralFlag } from './flag-table.ts'
 

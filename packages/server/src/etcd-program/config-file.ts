@@ -1,6 +1,6 @@
 /** `--config-file` of `kontiki-etcd`: etcd's file in YAML, as flags. */
 import { existsSync } from 'node:fs'
-import { readTextFile, userPath } from 'kontiki/internal/disk'
+import { readTextFile, userPath } from 'kontiki/internal/cluster/disk/index.js'
 import { isMap, isNode, isScalar, LineCounter, parseDocument, YAMLError } from 'yaml'
 import { encodingProblem } from '../cli/arguments.ts'
 import { systemReason } from '../cli/errors.ts'

@@ -1,8 +1,8 @@
 /** The `--data-dir` of `kontiki-etcd`: what it contains, and which member it belongs to. */
 import { existsSync, mkdirSync, readdirSync, renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { readTextFile, retryWhileInUse } from 'kontiki/internal/disk'
-import { clusterRecordName, copyNames } from 'kontiki/internal/storage'
+import { readTextFile, retryWhileInUse } from 'kontiki/internal/cluster/disk/index.js'
+import { clusterRecordName, copyNames } from 'kontiki/internal/consensus/storage/index.js'
 import { systemReason } from '../cli/errors.ts'
 
 /** The name of the file in which an import records the fingerprint of etcd's database. */

@@ -4,7 +4,7 @@
  * containers and tests. See docs/guide/etcd.md.
  */
 import { parseSwitch, unquoted } from 'kontiki/internal/base/quantities.js'
-import { userPath } from 'kontiki/internal/disk'
+import { userPath } from 'kontiki/internal/cluster/disk/index.js'
 import { complain, reasonFor, systemReason } from '../cli/errors.ts'
 import { etcdVersion } from '../etcd/index.ts'
 import { version } from '../kontiki.ts'

@@ -1,14 +1,19 @@
 /** etcd's `--force-new-cluster`: a member keeps its data and its id, and becomes the only one. */
 import { randomBytes } from 'node:crypto'
 import { crc32 } from 'node:zlib'
-import { lockDirectory, NodeDisk } from 'kontiki/internal/disk'
-import { encodeConfiguration, entry, makeConfiguration, serversOf } from 'kontiki/internal/raft'
+import { lockDirectory, NodeDisk } from 'kontiki/internal/cluster/disk/index.js'
+import {
+  encodeConfiguration,
+  entry,
+  makeConfiguration,
+  serversOf,
+} from 'kontiki/internal/consensus/raft/index.js'
 import {
   incarnationOfLog,
   inspectDirectory,
   repairSmallFiles,
   writeClusterRecord,
-} from 'kontiki/internal/storage'
+} from 'kontiki/internal/consensus/storage/index.js'
 import { save, withLog } from '../commands/new-directory.ts'
 import { survivorOf } from '../commands/recovery-plan.ts'
 import { clusterIdOf, nameOf, tagOf } from '../etcd/index.ts'

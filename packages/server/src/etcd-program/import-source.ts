@@ -5,7 +5,7 @@
  */
 import { existsSync, readdirSync, statSync } from 'node:fs'
 import { join } from 'node:path'
-import { NodeDisk, readTextFile } from 'kontiki/internal/disk'
+import { NodeDisk, readTextFile } from 'kontiki/internal/cluster/disk/index.js'
 import { databaseIn, fingerprintOf } from '../etcd-data/index.ts'
 import { fingerprintFileName, importDirectoryIn } from './data-directory.ts'
 

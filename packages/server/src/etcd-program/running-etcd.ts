@@ -1,8 +1,8 @@
 /** Detects members that still run etcd itself. Kontiki cannot be in one cluster with them. */
 import { get, type IncomingMessage } from 'node:http'
 import { connect } from 'node:net'
+import { credentialsOf, type TlsSetting } from 'kontiki/internal/api/settings/index.js'
 import { hostAndPort } from 'kontiki/internal/base/server-address.js'
-import { credentialsOf, type TlsSetting } from 'kontiki/internal/library'
 
 /** A member that has not answered in this time counts as stopped. */
 const answerTimeoutMs = 2000

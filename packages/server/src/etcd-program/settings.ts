@@ -7,7 +7,7 @@ import {
   parseWholeNumber,
 } from 'kontiki/internal/base/quantities.js'
 import type { HostAndPort } from 'kontiki/internal/base/server-address.js'
-import { formatAddress } from 'kontiki/internal/transport'
+import { formatAddress } from 'kontiki/internal/cluster/transport/index.js'
 import { type EtcdOptions, memberNameProblem } from '../etcd/index.ts'
 import type { LogLevel } from '../service/log.ts'
 import { bindAddressOf, isPublic } from '../service/ports.ts'

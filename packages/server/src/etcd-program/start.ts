@@ -7,11 +7,17 @@ import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { crc32 } from 'node:zlib'
 import type { MembersAnswer } from 'kontiki'
-import { type MembershipStep, nextMembershipStep } from 'kontiki/internal/client'
-import { lockDirectory, NodeDisk, readTextFile, requireComplete } from 'kontiki/internal/disk'
-import { type NextStep, takeSteps } from 'kontiki/internal/library'
-import { inspectDirectory, writeIdentity } from 'kontiki/internal/storage'
-import type { RunningStore } from 'kontiki/internal/store-api'
+import type { NextStep } from 'kontiki/internal/api/calls/index.js'
+import { takeSteps } from 'kontiki/internal/api/open-client/index.js'
+import {
+  lockDirectory,
+  NodeDisk,
+  readTextFile,
+  requireComplete,
+} from 'kontiki/internal/cluster/disk/index.js'
+import { type MembershipStep, nextMembershipStep } from 'kontiki/internal/consensus/client/index.js'
+import { inspectDirectory, writeIdentity } from 'kontiki/internal/consensus/storage/index.js'
+import type { RunningStore } from 'kontiki/internal/store/open-store/index.js'
 import { findStoreServer } from '../cli/arguments.ts'
 import { reasonFor } from '../cli/errors.ts'
 import { formerMembersName } from '../commands/backup.ts'

@@ -6,9 +6,10 @@
 import { randomUUID } from 'node:crypto'
 import { BroadcastChannel } from 'node:worker_threads'
 import { type MemberStore, OptionError } from 'kontiki'
+import { checkFunction } from 'kontiki/internal/api/calls/index.js'
+import { packageFile } from 'kontiki/internal/api/runtime/index.js'
 import { checkNames } from 'kontiki/internal/base/options.js'
-import { checkFunction, packageFile } from 'kontiki/internal/library'
-import { memberOf } from 'kontiki/internal/store-api'
+import { memberOf } from 'kontiki/internal/store/open-store/index.js'
 
 /** The settings of `serveConsole`. */
 export interface ConsoleSettings {

@@ -1,7 +1,7 @@
 /** A server of the animation that runs in another process. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { ObservingClient } from 'kontiki/internal/library'
-import type { Observation } from 'kontiki/internal/replica'
+import type { ObservingClient } from 'kontiki/internal/api/open-client/index.js'
+import type { Observation } from 'kontiki/internal/consensus/replica/index.js'
 import type { ShownServer } from './server.ts'
 
 /** The interval at which a server is polled. */

@@ -18,14 +18,18 @@ import { createServer as createTlsServer } from 'node:https'
 import { type AddressInfo, isIP } from 'node:net'
 import { crc32 } from 'node:zlib'
 import type { HostAndPort } from 'kontiki/internal/base/server-address.js'
-import { ReadOnlyDisk } from 'kontiki/internal/disk'
-import { type Observation, observedEntriesMax, observedEntry } from 'kontiki/internal/replica'
-import { inspectDirectory } from 'kontiki/internal/storage'
+import { ReadOnlyDisk } from 'kontiki/internal/cluster/disk/index.js'
 import {
   type Credentials,
   certifiedNameOf,
   defaultTcpListenerOptions,
-} from 'kontiki/internal/transport'
+} from 'kontiki/internal/cluster/transport/index.js'
+import {
+  type Observation,
+  observedEntriesMax,
+  observedEntry,
+} from 'kontiki/internal/consensus/replica/index.js'
+import { inspectDirectory } from 'kontiki/internal/consensus/storage/index.js'
 import { endResponse, Site } from './site.ts'
 
 /** The connection limit, so that unauthenticated peers cannot use up the file descriptors. */

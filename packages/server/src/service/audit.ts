@@ -1,7 +1,7 @@
 /** The audit log: a server's log lines about users, members, logins, queues and the console. */
 
-import type { AccessChange, KeyRange, Principal } from 'kontiki/internal/store'
-import type { GuardSettings, StoreGuard } from 'kontiki/internal/store-api'
+import type { GuardSettings, StoreGuard } from 'kontiki/internal/store/access/index.js'
+import type { AccessChange, KeyRange, Principal } from 'kontiki/internal/store/machine/index.js'
 import { senderName } from '../cli/sender.ts'
 import type { Audit } from '../console/session.ts'
 import type { EventFields, LogEvent, ServerLog } from './log.ts'

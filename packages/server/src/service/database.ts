@@ -7,10 +7,15 @@ import {
   type TokenMatcher,
   tokenMatcher,
 } from '@kontiki/sqlite/internal'
+import { realTime } from 'kontiki/internal/api/machines/index.js'
+import { closeSteps, whyUnhealthy } from 'kontiki/internal/api/runtime/index.js'
 import { assert } from 'kontiki/internal/base/assert.js'
-import { closeSteps, realTime, whyUnhealthy } from 'kontiki/internal/library'
-import { featuresOfMachine } from 'kontiki/internal/state-machine'
-import { type RunningStore, type StoreMachines, withMachines } from 'kontiki/internal/store-api'
+import { featuresOfMachine } from 'kontiki/internal/consensus/state-machine/index.js'
+import {
+  type RunningStore,
+  type StoreMachines,
+  withMachines,
+} from 'kontiki/internal/store/open-store/index.js'
 import { createSqlMeter, reportRefusedTokens } from '../etcd/index.ts'
 import { type Handler, statementTimeoutMs } from './libsql-http.ts'
 import { lastRequestMs, loadCertificate, openLibsqlPort } from './libsql-port.ts'

@@ -9,7 +9,7 @@ import {
   formatAddress,
   plainAddress,
   type SharedSlots,
-} from 'kontiki/internal/transport'
+} from 'kontiki/internal/cluster/transport/index.js'
 import { reasonFor, systemReason } from '../cli/errors.ts'
 import { forward, type Handler, refuseWebSocket } from './libsql-http.ts'
 import { RefusedTokens } from './sql-tokens.ts'

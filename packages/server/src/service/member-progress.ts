@@ -1,6 +1,6 @@
 /** Shows the progress of a member's start, and of the transfers that it sends or receives. */
 import { subscribe } from 'node:diagnostics_channel'
-import type { RaftState } from 'kontiki/internal/raft'
+import type { RaftState } from 'kontiki/internal/consensus/raft/index.js'
 import type { ServerLog } from './log.ts'
 import { Progress, type ProgressSettings } from './progress.ts'
 

@@ -1,7 +1,8 @@
 /** Applies the library's rule for ports to the flags of `kontiki serve` and `kontiki sql`. */
+
+import { credentialsOf } from 'kontiki/internal/api/settings/index.js'
 import { type HostAndPort, hostAndPort } from 'kontiki/internal/base/server-address.js'
-import { credentialsOf } from 'kontiki/internal/library'
-import { checkPort, clusterPort } from 'kontiki/internal/transport'
+import { checkPort, clusterPort } from 'kontiki/internal/cluster/transport/index.js'
 import type { ServeSettings } from './settings.ts'
 import { type Tokens, tokenVariable } from './sql-tokens.ts'
 

@@ -4,8 +4,8 @@
  */
 import { isDeepStrictEqual } from 'node:util'
 import { Worker } from 'node:worker_threads'
+import { credentialsOf } from 'kontiki/internal/api/settings/index.js'
 import { hostAndPort } from 'kontiki/internal/base/server-address.js'
-import { credentialsOf } from 'kontiki/internal/library'
 import { bindAddressOf } from './ports.ts'
 import type { ProbePort } from './probe-thread.ts'
 import type { ServeSettings } from './settings.ts'

@@ -1,6 +1,6 @@
 /** The tokens of libSQL's clients, as `kontiki serve` and `kontiki sql --listen` read them. */
 import { unquoted } from 'kontiki/internal/base/quantities.js'
-import { weaknessOf } from 'kontiki/internal/transport'
+import { weaknessOf } from 'kontiki/internal/cluster/transport/index.js'
 
 /** A token is never an argument, because other users of the host could read arguments. */
 export const tokenVariable = 'KONTIKI_AUTH_TOKEN'

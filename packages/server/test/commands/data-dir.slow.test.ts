@@ -1,7 +1,7 @@
 /** The commands reach the member of a program through `--data-dir`. */
 import { join } from 'node:path'
 import { openStore } from 'kontiki'
-import { memberOf } from 'kontiki/internal/store-api'
+import { memberOf } from 'kontiki/internal/store/open-store/index.js'
 import { expect, onTestFinished, test } from 'vitest'
 import { Workplace } from '../../../../test/harness/running.ts'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'

@@ -1,8 +1,8 @@
 /** `kontiki inspect` and `kontiki diff` with undamaged and damaged data directories. */
 import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import type { Entry } from 'kontiki/internal/raft'
-import { encodeStoreRequest, encodeTransactions } from 'kontiki/internal/store'
+import type { Entry } from 'kontiki/internal/consensus/raft/index.js'
+import { encodeStoreRequest, encodeTransactions } from 'kontiki/internal/store/machine/index.js'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { type Ended, Workplace } from '../../../../test/harness/running.ts'
 import { compareLogs } from '../../src/commands/diff.ts'

@@ -1,6 +1,6 @@
 /**
  * `kontiki member` and `kontiki transfer` with real server processes. The effects of each request
- * are tested in packages/kontiki/test/library/admin.test.ts.
+ * are tested in packages/kontiki/test/api/admin.test.ts.
  */
 import { fileURLToPath } from 'node:url'
 import type { MembersAnswer } from 'kontiki'

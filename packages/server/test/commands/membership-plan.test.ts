@@ -1,7 +1,7 @@
 /** The steps of operators' requests, with simulated members that execute each step at once. */
 import fc from 'fast-check'
-import { type MembershipGoal, nextMembershipStep } from 'kontiki/internal/client'
-import type { Member, MemberPart, MembersAnswer } from 'kontiki/internal/wire'
+import { type MembershipGoal, nextMembershipStep } from 'kontiki/internal/consensus/client/index.js'
+import type { Member, MemberPart, MembersAnswer } from 'kontiki/internal/consensus/wire/index.js'
 import { describe, expect, test } from 'vitest'
 
 const ids = ['a', 'b', 'c', 'd', 'e'] as const

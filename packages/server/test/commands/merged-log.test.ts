@@ -1,5 +1,5 @@
 /** Logs of several terms are put together without the entries that a leader has replaced. */
-import { entry } from 'kontiki/internal/raft'
+import { entry } from 'kontiki/internal/consensus/raft/index.js'
 import { expect, test } from 'vitest'
 import { mergeLogs } from '../../src/commands/merged-log.ts'
 

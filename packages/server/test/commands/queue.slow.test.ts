@@ -1,7 +1,7 @@
 /** `kontiki queue`, with a real server. */
 import { once } from 'node:events'
 import { connectStore, openStore } from 'kontiki'
-import { memberOf, type RunningStore } from 'kontiki/internal/store-api'
+import { memberOf, type RunningStore } from 'kontiki/internal/store/open-store/index.js'
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import type { Program } from '../../../../test/harness/running.ts'
 import { waitFor } from '../../../../test/harness/waiting.ts'

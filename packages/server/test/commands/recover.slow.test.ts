@@ -5,17 +5,21 @@
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { crc32 } from 'node:zlib'
-import { NodeDisk, ReadOnlyDisk } from 'kontiki/internal/disk'
-import { decodeConfiguration, type Entry, makeConfiguration } from 'kontiki/internal/raft'
+import { NodeDisk, ReadOnlyDisk } from 'kontiki/internal/cluster/disk/index.js'
+import {
+  decodeConfiguration,
+  type Entry,
+  makeConfiguration,
+} from 'kontiki/internal/consensus/raft/index.js'
 import {
   type Inspection,
   incarnationOfLog,
   inspectDirectory,
   snapshotContent,
-} from 'kontiki/internal/storage'
+} from 'kontiki/internal/consensus/storage/index.js'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { type Ended, Workplace } from '../../../../test/harness/running.ts'
-import { writeTermBound } from '../../../kontiki/src/storage/directory-files.ts'
+import { writeTermBound } from '../../../kontiki/src/consensus/storage/directory-files.ts'
 import { planRecovery, type Survivor } from '../../src/commands/recovery-plan.ts'
 import { entriesOf, makeDirectory, snapshotBytes } from '../data-directory.ts'
 import { Store } from '../store.ts'

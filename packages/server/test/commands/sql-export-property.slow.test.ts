@@ -1,7 +1,7 @@
 /** Whatever a database stores, it exports and loads again: as a file, a dump, and its schema. */
 import { join } from 'node:path'
 import { type Database, openDatabase } from '@kontiki/sqlite'
-import { freePorts } from '@kontiki/testing/internal/process'
+import { freePorts } from '@kontiki/testing/internal/process/index.js'
 import { Random } from 'kontiki/internal/base/random.js'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { provideDriver } from '../../../../scripts/sqlite/driver.ts'

@@ -1,7 +1,7 @@
 /** What operators see of a deploy and of a restore. */
 
-import { whyUnhealthy } from 'kontiki/internal/library'
-import type { PeerStatus } from 'kontiki/internal/replica'
+import { whyUnhealthy } from 'kontiki/internal/api/runtime/index.js'
+import type { PeerStatus } from 'kontiki/internal/consensus/replica/index.js'
 import { expect, test } from 'vitest'
 import { noPaint } from '../../src/cli/output.ts'
 import { statusLines } from '../../src/commands/status.ts'

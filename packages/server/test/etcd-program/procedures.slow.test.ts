@@ -5,7 +5,7 @@
  */
 import { cpSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import type { Program } from '@kontiki/testing/internal/process'
+import type { Program } from '@kontiki/testing/internal/process/index.js'
 import { beforeEach, expect, test } from 'vitest'
 import { sampleOf, wantsAllCases } from '../../../../test/harness/sample.ts'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'

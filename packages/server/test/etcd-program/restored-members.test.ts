@@ -1,6 +1,6 @@
 /** The members of a restored cluster, which `--force-new-cluster` and `kontiki recover` read. */
-import { emptyConfiguration, encodeConfiguration } from 'kontiki/internal/raft'
-import type { Inspection } from 'kontiki/internal/storage'
+import { emptyConfiguration, encodeConfiguration } from 'kontiki/internal/consensus/raft/index.js'
+import type { Inspection } from 'kontiki/internal/consensus/storage/index.js'
 import { expect, test } from 'vitest'
 import { configurationIn } from '../../src/commands/recovery-plan.ts'
 

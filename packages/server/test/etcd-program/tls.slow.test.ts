@@ -10,9 +10,13 @@ import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { createServer } from 'node:tls'
 import { fileURLToPath } from 'node:url'
-import { Program } from '@kontiki/testing/internal/process'
-import { credentialsOf, type TlsSetting } from 'kontiki/internal/library'
-import { type Credentials, TcpDialer, TcpListener } from 'kontiki/internal/transport'
+import { Program } from '@kontiki/testing/internal/process/index.js'
+import { credentialsOf, type TlsSetting } from 'kontiki/internal/api/settings/index.js'
+import {
+  type Credentials,
+  TcpDialer,
+  TcpListener,
+} from 'kontiki/internal/cluster/transport/index.js'
 import { afterAll, expect, onTestFinished, test, vi } from 'vitest'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
 import { writeCertificates } from '../../src/certificates/authority.ts'

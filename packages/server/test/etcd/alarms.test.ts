@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { freePorts } from '../../../../test/harness/waiting.ts'
-import type { StoreMemberSettings } from '../../../kontiki/src/store-api/open-store.ts'
+import type { StoreMemberSettings } from '../../../kontiki/src/store/open-store/open-store.ts'
 import { openMember } from './client.ts'
 import { JsonClient } from './json.ts'
 

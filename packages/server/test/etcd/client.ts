@@ -6,11 +6,11 @@ import {
   Metadata,
   type ServiceError,
 } from '@grpc/grpc-js'
-import type { ByteServer, RunningStore } from 'kontiki/internal/store-api'
+import type { ByteServer, RunningStore } from 'kontiki/internal/store/open-store/index.js'
 import {
   openStoreMember,
   type StoreMemberSettings,
-} from '../../../kontiki/src/store-api/open-store.ts'
+} from '../../../kontiki/src/store/open-store/open-store.ts'
 import { type EtcdSettings, serveEtcd } from '../../src/etcd/index.ts'
 import {
   decode,

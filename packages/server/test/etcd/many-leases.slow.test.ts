@@ -1,5 +1,6 @@
 /** Leases of etcd's API whose keys or ids do not fit into a message between servers. */
-import { openStoreMember, putOf } from 'kontiki/internal/store-api'
+import { openStoreMember } from 'kontiki/internal/store/open-store/index.js'
+import { putOf } from 'kontiki/internal/store/protocol/index.js'
 import { expect, onTestFinished, test } from 'vitest'
 import { serveEtcd } from '../../src/etcd/index.ts'
 import { bytesOf, EtcdClient } from './client.ts'

@@ -1,6 +1,6 @@
 /** etcd's API on three servers: clients can use any of them, also while the leader changes. */
 import { openAdmin } from 'kontiki'
-import { openStoreMember } from 'kontiki/internal/store-api'
+import { openStoreMember } from 'kontiki/internal/store/open-store/index.js'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
 import { EtcdBackend } from '../../src/etcd/services/backend.ts'

@@ -1,6 +1,6 @@
 /** Watches with one subject share their messages, and each still reports its own changes. */
 import fc from 'fast-check'
-import { defaultWatch, StoreMachine } from 'kontiki/internal/store'
+import { defaultWatch, StoreMachine } from 'kontiki/internal/store/machine/index.js'
 import { expect, test } from 'vitest'
 import { decode, encode } from '../../src/etcd/protocol/messages.ts'
 import type { EtcdBackend } from '../../src/etcd/services/backend.ts'

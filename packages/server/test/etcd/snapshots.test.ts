@@ -1,7 +1,12 @@
 /** Snapshots in the format of etcd, written and read without etcd. */
 import { createHash } from 'node:crypto'
-import { SessionMachine } from 'kontiki/internal/state-machine'
-import { encodeStoreRequest, everyKey, expiryFeature, StoreMachine } from 'kontiki/internal/store'
+import { SessionMachine } from 'kontiki/internal/consensus/state-machine/index.js'
+import {
+  encodeStoreRequest,
+  everyKey,
+  expiryFeature,
+  StoreMachine,
+} from 'kontiki/internal/store/machine/index.js'
 import { expect, test } from 'vitest'
 import { type BoltNode, type Buckets, layOut, writeBolt } from '../../src/etcd/protocol/bbolt.ts'
 import { decode, encode } from '../../src/etcd/protocol/messages.ts'

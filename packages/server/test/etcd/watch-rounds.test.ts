@@ -2,7 +2,7 @@
 import { EventEmitter, on } from 'node:events'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { finish, type Steps } from 'kontiki/internal/base/steps.js'
-import { StoreMachine } from 'kontiki/internal/store'
+import { StoreMachine } from 'kontiki/internal/store/machine/index.js'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { decode, encode, type Given, type Message } from '../../src/etcd/protocol/messages.ts'
 import type { EtcdBackend } from '../../src/etcd/services/backend.ts'

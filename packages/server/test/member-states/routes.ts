@@ -1,8 +1,8 @@
 /** All routes into a member, each under the column of the table that stands for it. */
 
-import type { RunningStore } from 'kontiki/internal/store-api'
-import { clientMethods, requestOf } from 'kontiki/internal/wire'
-import { channelsOf } from '../../../kontiki/src/settings/index.ts'
+import { clientMethods, requestOf } from 'kontiki/internal/consensus/wire/index.js'
+import type { RunningStore } from 'kontiki/internal/store/open-store/index.js'
+import { channelsOf } from '../../../kontiki/src/api/settings/index.ts'
 import { callNames } from '../../src/console/routes.ts'
 import { methodsOf } from '../../src/etcd/index.ts'
 import { EtcdBackend } from '../../src/etcd/services/backend.ts'

@@ -1,7 +1,11 @@
 /** Each state of a member against each way in, with and without access control. */
 import { readFileSync } from 'node:fs'
-import { copyStates } from 'kontiki/internal/replica'
-import { memberOf, openStoreMember, type RunningStore } from 'kontiki/internal/store-api'
+import { copyStates } from 'kontiki/internal/consensus/replica/index.js'
+import {
+  memberOf,
+  openStoreMember,
+  type RunningStore,
+} from 'kontiki/internal/store/open-store/index.js'
 import { expect, onTestFinished, test } from 'vitest'
 import { sampleOf } from '../../../../test/harness/sample.ts'
 import { Cluster } from './cluster.ts'

@@ -3,8 +3,8 @@
  * asks for, and with `empty` if it is told that the key does not exist. Otherwise it rejects.
  */
 import { connectStore, openAdmin } from 'kontiki'
-import { ObservingClient } from 'kontiki/internal/library'
-import { memberOf, type RunningStore } from 'kontiki/internal/store-api'
+import { ObservingClient } from 'kontiki/internal/api/open-client/index.js'
+import { memberOf, type RunningStore } from 'kontiki/internal/store/open-store/index.js'
 import { serveEtcd } from '../../src/etcd/index.ts'
 import { serveConsole } from '../../src/page/embedded.ts'
 import { bytesOf, EtcdClient } from '../etcd/client.ts'

@@ -1,5 +1,5 @@
 /** Serves the console of a member, and sends it requests without a browser. */
-import type { RunningStore } from 'kontiki/internal/store-api'
+import type { RunningStore } from 'kontiki/internal/store/open-store/index.js'
 import type { AnswerOfCall, CallName, RequestOfCall } from '../../src/console/messages.ts'
 import { openStorePage } from '../../src/page/store.ts'
 

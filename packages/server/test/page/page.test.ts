@@ -1,6 +1,6 @@
 /** The HTTP server of the page, with made-up servers: its stream, and what it rejects. */
 import { get, type IncomingHttpHeaders, request } from 'node:http'
-import type { Observation } from 'kontiki/internal/replica'
+import type { Observation } from 'kontiki/internal/consensus/replica/index.js'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { waitFor } from '../../../../test/harness/waiting.ts'
 import { ClusterPage, type DiskView, type ShownServer } from '../../src/page/server.ts'

@@ -1,14 +1,14 @@
 /** Job queues in the console, in the metrics and in `kontiki explain`. */
 import { jsonCodec, PermanentError } from 'kontiki'
-import { type AccessChange, keysWithPrefix } from 'kontiki/internal/store'
+import { newSecret } from 'kontiki/internal/store/access/index.js'
 import {
-  bytesOf,
-  newSecret,
-  putOf,
-  QueueKeys,
+  type AccessChange,
+  keysWithPrefix,
   queuesPrefix,
-  Store,
-} from 'kontiki/internal/store-api'
+} from 'kontiki/internal/store/machine/index.js'
+import { Store } from 'kontiki/internal/store/open-store/index.js'
+import { bytesOf, putOf } from 'kontiki/internal/store/protocol/index.js'
+import { QueueKeys } from 'kontiki/internal/store/queues/index.js'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { Workplace } from '../../../../test/harness/running.ts'
 import { waitFor } from '../../../../test/harness/waiting.ts'

@@ -3,15 +3,11 @@ import { readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { defineDatabase } from '@kontiki/sqlite'
 import { openAdmin } from 'kontiki'
-import { ObservingClient } from 'kontiki/internal/library'
-import type { AccessChange } from 'kontiki/internal/store'
-import {
-  bytesOf,
-  newSecret,
-  openStoreMember,
-  putOf,
-  type RunningStore,
-} from 'kontiki/internal/store-api'
+import { ObservingClient } from 'kontiki/internal/api/open-client/index.js'
+import { newSecret } from 'kontiki/internal/store/access/index.js'
+import type { AccessChange } from 'kontiki/internal/store/machine/index.js'
+import { openStoreMember, type RunningStore } from 'kontiki/internal/store/open-store/index.js'
+import { bytesOf, putOf } from 'kontiki/internal/store/protocol/index.js'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
 import { Workplace } from '../../../../test/harness/running.ts'

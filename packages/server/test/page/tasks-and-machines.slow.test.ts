@@ -2,8 +2,10 @@
 
 import { defineDatabase } from '@kontiki/sqlite'
 import { defineMachine, openStore } from 'kontiki'
-import { type AccessChange, keysWithPrefix } from 'kontiki/internal/store'
-import { bytesOf, memberOf, newSecret, type RunningStore } from 'kontiki/internal/store-api'
+import { newSecret } from 'kontiki/internal/store/access/index.js'
+import { type AccessChange, keysWithPrefix } from 'kontiki/internal/store/machine/index.js'
+import { memberOf, type RunningStore } from 'kontiki/internal/store/open-store/index.js'
+import { bytesOf } from 'kontiki/internal/store/protocol/index.js'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
 import { waitFor } from '../../../../test/harness/waiting.ts'

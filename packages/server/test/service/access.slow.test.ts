@@ -10,28 +10,28 @@ import {
   openAdmin,
   openClient,
 } from 'kontiki'
-import { ClusterMember } from 'kontiki/internal/member'
-import {
-  clusterMember,
-  defaultRange,
-  encodeStoreRequest,
-  PrincipalPrefix,
-} from 'kontiki/internal/store'
-import { putOf } from 'kontiki/internal/store-api'
+import { ClusterMember } from 'kontiki/internal/cluster/member/index.js'
 import {
   type ClientMethod,
   type RequestFields,
   type ResponseOf,
   requestOf,
-} from 'kontiki/internal/wire'
+} from 'kontiki/internal/consensus/wire/index.js'
+import {
+  clusterMember,
+  defaultRange,
+  encodeStoreRequest,
+  PrincipalPrefix,
+} from 'kontiki/internal/store/machine/index.js'
+import { putOf } from 'kontiki/internal/store/protocol/index.js'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { Workplace } from '../../../../test/harness/running.ts'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
-import { channelsOf } from '../../../kontiki/src/settings/index.ts'
+import { channelsOf } from '../../../kontiki/src/api/settings/index.ts'
 import {
   openStoreMember,
   type StoreMemberSettings,
-} from '../../../kontiki/src/store-api/open-store.ts'
+} from '../../../kontiki/src/store/open-store/open-store.ts'
 import { writeCertificates } from '../../src/certificates/authority.ts'
 import { serveEtcd } from '../../src/etcd/index.ts'
 import { openStorePage } from '../../src/page/store.ts'

@@ -8,9 +8,12 @@ import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import type { TLSSocket } from 'node:tls'
 import { type ClientSettings, connectStore, openClient, openStore } from 'kontiki'
-import { credentialsOf } from 'kontiki/internal/library'
-import { openStoreMember, type StoreMemberSettings } from 'kontiki/internal/store-api'
-import { dayMs, tlsForSecrets } from 'kontiki/internal/transport'
+import { credentialsOf } from 'kontiki/internal/api/settings/index.js'
+import { dayMs, tlsForSecrets } from 'kontiki/internal/cluster/transport/index.js'
+import {
+  openStoreMember,
+  type StoreMemberSettings,
+} from 'kontiki/internal/store/open-store/index.js'
 import { beforeEach, expect, onTestFinished, test, vi } from 'vitest'
 import { Workplace } from '../../../../test/harness/running.ts'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'

@@ -1,5 +1,5 @@
 /** `kontiki serve --sql-listen` on three servers: rolling restarts, lost members and heavy SQL. */
-import { freePorts, waitFor } from '@kontiki/testing/internal/process'
+import { freePorts, waitFor } from '@kontiki/testing/internal/process/index.js'
 import { beforeAll, expect, test } from 'vitest'
 import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
 import { startNameServer } from '../../../../test/harness/name-server.ts'

@@ -2,7 +2,7 @@
 import { spawnSync } from 'node:child_process'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
-import { freePorts, Program, waitFor } from '@kontiki/testing/internal/process'
+import { freePorts, Program, waitFor } from '@kontiki/testing/internal/process/index.js'
 import { beforeAll, beforeEach, expect, onTestFinished, test } from 'vitest'
 import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
 import { execute, send, token } from '../../../../test/harness/sql-requests.ts'

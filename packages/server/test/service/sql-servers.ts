@@ -1,5 +1,5 @@
 /** Servers with `--sql-listen`. */
-import { freePorts, type Program } from '@kontiki/testing/internal/process'
+import { freePorts, type Program } from '@kontiki/testing/internal/process/index.js'
 import { onTestFinished } from 'vitest'
 import { token, urlOf } from '../../../../test/harness/sql-requests.ts'
 import { Store } from '../store.ts'

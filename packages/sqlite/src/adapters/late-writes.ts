@@ -3,7 +3,7 @@
  * same manager, so those writes would commit with the outer transaction.
  */
 import { AsyncLocalStorage } from 'node:async_hooks'
-import { refusal } from '../engine/errors.ts'
+import { refusal } from '../sql/errors.ts'
 import { writesRows } from './nested-rollbacks.ts'
 
 export class LateWrites {

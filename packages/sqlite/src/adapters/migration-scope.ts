@@ -5,11 +5,11 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import type { Database } from '../client/database.ts'
 import { foreignKeysOf, type OpenTransaction } from '../client/transaction.ts'
-import { refusal } from '../engine/errors.ts'
-import type { KeySetting } from '../engine/pragma.ts'
 import { parseSavepoint } from '../engine/transaction-commands.ts'
 import type { Params, Table } from '../engine/values.ts'
 import { drainStatements, migrationSettings, type Session } from '../session/session.ts'
+import { refusal } from '../sql/errors.ts'
+import type { KeySetting } from '../sql/pragma.ts'
 
 /** A transaction of the ORM: a transaction of the database, or a savepoint of a migration. */
 export interface OrmTransaction {

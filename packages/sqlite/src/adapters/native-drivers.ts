@@ -1,10 +1,10 @@
 /** How the packages sqlite3 and better-sqlite3 take statements, and how they report errors. */
 import { isDate } from 'node:util/types'
-import { refusal } from '../engine/errors.ts'
-import { statementsOf, tokensOf, withPlainParameters } from '../engine/sql-text.ts'
 import { isPlainObject, type Params } from '../engine/values.ts'
 import { bind } from '../session/binding.ts'
 import { withoutOwnTables } from '../session/own-tables.ts'
+import { refusal } from '../sql/errors.ts'
+import { statementsOf, tokensOf, withPlainParameters } from '../sql/sql-text.ts'
 
 export interface NativeDriver {
   /** Converts a statement and its parameters: an array, or an object with named values. */

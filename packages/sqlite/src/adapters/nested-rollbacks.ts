@@ -3,8 +3,8 @@
  * rollback would undo their writes, although they have reported success.
  */
 import { AsyncLocalStorage } from 'node:async_hooks'
-import { refusal } from '../engine/errors.ts'
-import { firstWordOf, isRead } from '../engine/sql-text.ts'
+import { refusal } from '../sql/errors.ts'
+import { firstWordOf, isRead } from '../sql/sql-text.ts'
 
 interface Connection {
   refuseCommit(error: Error): void

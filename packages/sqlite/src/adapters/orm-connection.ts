@@ -1,7 +1,5 @@
 /** A connection of TypeORM or Sequelize, which send BEGIN, COMMIT and ROLLBACK as SQL. */
 
-import { SqlError } from '../engine/errors.ts'
-import { parseForeignKeys } from '../engine/pragma.ts'
 import type { Params, Table } from '../engine/values.ts'
 import {
   alreadyOpenError,
@@ -12,6 +10,8 @@ import {
   transactionControl,
 } from '../session/session.ts'
 import { answerTuning } from '../session/tuning.ts'
+import { SqlError } from '../sql/errors.ts'
+import { parseForeignKeys } from '../sql/pragma.ts'
 import { LateWrites } from './late-writes.ts'
 import type { MigrationScope, OrmTransaction } from './migration-scope.ts'
 import { drainNested } from './nested-callbacks.ts'

@@ -3,9 +3,10 @@
  * parameter by `?`. So `sum(a = :x)` and `sum(a = :y)` get the same name. The caller restores the
  * names, and not the engine, because a log entry must have the same result in all releases.
  */
-import { outlineOf } from '../engine/outline.ts'
-import { tokensOf, withPlainParameters } from '../engine/sql-text.ts'
+
 import type { PackedTable } from '../engine/values.ts'
+import { outlineOf } from '../sql/outline.ts'
+import { tokensOf, withPlainParameters } from '../sql/sql-text.ts'
 
 const listEnd = /^(from|where|group|having|window|order|limit|union|intersect|except|;)$/
 

@@ -2,7 +2,7 @@
  * The definitions of a schema, and the schema that statements would leave. Both come from the text
  * of SQL alone, because a client may have no driver.
  */
-import { statementsOf, type Token, tokensOf } from '../engine/sql-text.ts'
+import { statementsOf, type Token, tokensOf } from '../sql/sql-text.ts'
 
 /** A trigger, a view, an index, or a part of a table: a column, a constraint, or its options. */
 export interface Definition {

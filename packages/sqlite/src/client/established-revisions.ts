@@ -3,12 +3,13 @@
  * leader activates them before any write, except one of release 0.10.0, which awaits their use.
  */
 import { KontikiError } from 'kontiki'
-import { type Deadline, withoutRequestSpans } from 'kontiki/internal/library'
+import type { Deadline } from 'kontiki/internal/api/calls/index.js'
+import { withoutRequestSpans } from 'kontiki/internal/api/runtime/index.js'
 import type { Command } from '../engine/commands.ts'
-import { SqlError } from '../engine/errors.ts'
 import { revision6 } from '../engine/features.ts'
 import { revisionQuery } from '../engine/notes.ts'
 import { decodeResponse, encode, type PackedTable } from '../engine/values.ts'
+import { SqlError } from '../sql/errors.ts'
 import { ask, isUnknownToServer, type Route } from './route.ts'
 
 /** A commit that uses each revision. It is malformed without them, and a conflict with them. */

@@ -1,8 +1,8 @@
 /** Finds the definitions of a schema that fail when a statement uses them, from their text. */
 import { timeArgumentPositions } from '../engine/functions.ts'
 import { rowidNames } from '../engine/rowids.ts'
-import type { Token } from '../engine/sql-text.ts'
-import { tablesIn } from '../engine/table-names.ts'
+import type { Token } from '../sql/sql-text.ts'
+import { tablesIn } from '../sql/table-names.ts'
 import { type Definition, parenthesizedItems, type Schema, textOf } from './definitions.ts'
 
 export interface Fault {

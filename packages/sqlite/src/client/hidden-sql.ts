@@ -1,6 +1,6 @@
 /** Finds SQL that a comment hides, because SQLite ends a `--` comment only at a line feed. */
-import { refusal } from '../engine/errors.ts'
-import { firstWordOf, statementsOf, tokensOf } from '../engine/sql-text.ts'
+import { refusal } from '../sql/errors.ts'
+import { firstWordOf, statementsOf, tokensOf } from '../sql/sql-text.ts'
 
 const verbs = new Set([
   ...['alter', 'create', 'drop', 'reindex', 'analyze', 'pragma', 'begin', 'commit', 'end'],

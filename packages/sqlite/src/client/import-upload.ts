@@ -1,8 +1,9 @@
 /** Sends a SQLite file through the log in parts, and lets it replace the database. */
 import { randomUUID } from 'node:crypto'
 import { createReadStream, statSync } from 'node:fs'
+import { type Deadline, pipelined } from 'kontiki/internal/api/calls/index.js'
+import { warnOnce } from 'kontiki/internal/api/settings/index.js'
 import { sizeText } from 'kontiki/internal/base/space.js'
-import { type Deadline, pipelined, warnOnce } from 'kontiki/internal/library'
 import type { Command } from '../engine/commands.ts'
 import { decodeResponse, encode } from '../engine/values.ts'
 import type { Route } from './route.ts'

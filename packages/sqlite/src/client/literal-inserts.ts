@@ -3,8 +3,9 @@
  * statement. Each member needs over ten times as long to prepare an INSERT as to run it, and all
  * later entries of the log wait meanwhile, including those of the store's keys.
  */
-import { memoized } from '../engine/sql-text.ts'
+
 import type { Params, SqlValue } from '../engine/values.ts'
+import { memoized } from '../sql/sql-text.ts'
 
 interface BoundStatement {
   readonly sql: string

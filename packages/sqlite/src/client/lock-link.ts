@@ -1,6 +1,6 @@
 /** Connects the client's side of the write lock to the route of a database. */
 import { KontikiError, type OperationSettings } from 'kontiki'
-import { withoutRequestSpans } from 'kontiki/internal/library'
+import { withoutRequestSpans } from 'kontiki/internal/api/runtime/index.js'
 import type { Ticket } from '../engine/requests.ts'
 import { decodeResponse, encode } from '../engine/values.ts'
 import type { LockLink } from '../write-lock/client/link.ts'

@@ -3,8 +3,9 @@
  * the database or the ORM. No rollback would undo such a write, so it runs only after the commit.
  * It never joins the transaction: a shared queue gives that context to other requests' writes too.
  */
-import { type CallClock, runningCallback } from 'kontiki/internal/library'
-import { refusal, type SqlError } from '../engine/errors.ts'
+import type { CallClock } from 'kontiki/internal/api/calls/index.js'
+import { runningCallback } from 'kontiki/internal/api/runtime/index.js'
+import { refusal, type SqlError } from '../sql/errors.ts'
 
 interface CallbackRun {
   /** The run of the callback that has begun this transaction, if any. */

@@ -1,7 +1,8 @@
 /** Accepts named parameters with their prefixes, such as `{ $seat: 1 }`, as node:sqlite does. */
-import { SqlError } from '../engine/errors.ts'
-import { tokensOf } from '../engine/sql-text.ts'
+
 import { type GivenParams, isPlainObject } from '../engine/values.ts'
+import { SqlError } from '../sql/errors.ts'
+import { tokensOf } from '../sql/sql-text.ts'
 
 const prefixedName = /^[:@$]./
 

@@ -1,6 +1,6 @@
 /** Splits a write, or its trial run, into several requests if it is too large for one. */
 import { type DiskCalls, KontikiError, type OperationSettings } from 'kontiki'
-import { Deadline } from 'kontiki/internal/library'
+import { Deadline } from 'kontiki/internal/api/calls/index.js'
 import { pieceBytes } from '../engine/pieces.ts'
 import { encodeRequest, isRequest } from '../engine/requests.ts'
 import type { Runtime } from '../engine/runtime.ts'

@@ -5,9 +5,9 @@
  */
 import { inspect } from 'node:util'
 import type { Call, Correction, Recorded } from '../engine/commands.ts'
-import { refusal, SqlError } from '../engine/errors.ts'
-import { memoized } from '../engine/sql-text.ts'
 import { decode, Encoded, type PackedTable, type Table } from '../engine/values.ts'
+import { refusal, SqlError } from '../sql/errors.ts'
+import { memoized } from '../sql/sql-text.ts'
 
 export const counters = ['changes', 'lastInsertRowid'] as const
 

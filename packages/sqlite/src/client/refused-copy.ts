@@ -4,10 +4,10 @@
  * waiting member applies no entries, so it reads the reports of those comparisons from the leader.
  */
 import type { DiskCalls, DiskMember } from 'kontiki'
-import { warnOnce } from 'kontiki/internal/library'
-import { SqlError } from '../engine/errors.ts'
+import { warnOnce } from 'kontiki/internal/api/settings/index.js'
 import { type Runtime, repeat } from '../engine/runtime.ts'
 import { decodeResponse, encode, type PackedTable } from '../engine/values.ts'
+import { SqlError } from '../sql/errors.ts'
 import type { Route } from './route.ts'
 
 const checkEveryMs = 1000

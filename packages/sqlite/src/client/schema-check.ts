@@ -4,14 +4,15 @@
  * of a call, because a later migration may drop what an earlier one creates.
  */
 import { realpathSync, statSync } from 'node:fs'
+import type { Deadline } from 'kontiki/internal/api/calls/index.js'
+import { warnOnce } from 'kontiki/internal/api/settings/index.js'
 import { printable } from 'kontiki/internal/base/printable.js'
-import { type Deadline, warnOnce } from 'kontiki/internal/library'
 import { allRows, type Run } from '../engine/all-rows.ts'
 import { openDriver } from '../engine/driver.ts'
-import { refusal, SqlError } from '../engine/errors.ts'
 import { requireExportable } from '../engine/foreign-definitions.ts'
-import { statementsOf } from '../engine/sql-text.ts'
 import { decodeResponse, encode, type PackedTable } from '../engine/values.ts'
+import { refusal, SqlError } from '../sql/errors.ts'
+import { statementsOf } from '../sql/sql-text.ts'
 import { type Schema, schemaAfter } from './definitions.ts'
 import { type Fault, findFaults } from './faults.ts'
 import { checkLineEnds } from './hidden-sql.ts'

@@ -1,5 +1,5 @@
 /** Describes a statement for a trace, without any of the values in its text. */
-import { type Token, tokensOf, typedResultMark } from '../engine/sql-text.ts'
+import { type Token, tokensOf, typedResultMark } from '../sql/sql-text.ts'
 
 export interface SqlSummary {
   /** The main keyword in upper case, also after WITH; `SQL` if it is not one of SQLite's. */

@@ -2,8 +2,9 @@
  * The statements of a transaction that the leader has run ahead, to save their round trips. If the
  * transaction then runs another statement, the leader sees a wrong count, and restarts the trial.
  */
-import { beginsAsChange } from '../engine/sql-text.ts'
+
 import type { TrialEnd } from '../engine/trial.ts'
+import { beginsAsChange } from '../sql/sql-text.ts'
 import type { CopiedCall } from './recorded-statement.ts'
 
 /** The limits of one request. The leader may run only its first statements. */

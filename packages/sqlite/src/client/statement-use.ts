@@ -2,7 +2,7 @@
  * Records whether and how a program uses the promise of a transaction's statement. Only the
  * promise's prototype is a proxy, because Node's tracing channels accept only a native promise.
  */
-import { isRead } from '../engine/sql-text.ts'
+import { isRead } from '../sql/sql-text.ts'
 import { summarizeSql } from './sql-summary.ts'
 
 const inheritsFromPromise: object = Object.create(Promise.prototype)

@@ -1,14 +1,9 @@
 /** The calls that a database and its transactions have in common. */
 import type { OperationSettings, QuerySettings } from 'kontiki'
-import {
-  type CallClock,
-  knownOptions,
-  operationOptions,
-  paceMethods,
-  realClock,
-} from 'kontiki/internal/library'
+import { type CallClock, operationOptions } from 'kontiki/internal/api/calls/index.js'
+import { paceMethods, realClock } from 'kontiki/internal/api/runtime/index.js'
+import { knownOptions } from 'kontiki/internal/base/options.js'
 import type { Step } from '../engine/commands.ts'
-import { SqlError } from '../engine/errors.ts'
 import {
   type GivenParams,
   objectOf,
@@ -20,6 +15,7 @@ import {
   type Table,
   unpacked,
 } from '../engine/values.ts'
+import { SqlError } from '../sql/errors.ts'
 import { withCallerStack } from './caller-stack.ts'
 import { restoreColumnNames } from './column-names.ts'
 import { withBareNames } from './parameter-names.ts'

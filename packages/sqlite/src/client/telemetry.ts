@@ -13,9 +13,9 @@ import {
   spanKinds,
   startActiveSpan,
   type Tracer,
-} from 'kontiki/internal/library'
-import { SqlError } from '../engine/errors.ts'
-import { memoized } from '../engine/sql-text.ts'
+} from 'kontiki/internal/api/runtime/index.js'
+import { SqlError } from '../sql/errors.ts'
+import { memoized } from '../sql/sql-text.ts'
 import { type SqlSummary, sqlLengthMax, summarizeSql } from './sql-summary.ts'
 
 export interface StatementReporter {

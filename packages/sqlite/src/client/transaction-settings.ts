@@ -1,7 +1,7 @@
 /** The settings of a transaction, their checks and their defaults. */
 import type { OperationSettings } from 'kontiki'
 import { OptionError } from 'kontiki/internal/base/options.js'
-import { checkTime } from 'kontiki/internal/client'
+import { checkTime } from 'kontiki/internal/consensus/client/index.js'
 import { nameLengthMax } from '../engine/requests.ts'
 import type { WriteLockSettings } from '../write-lock/client/transaction-lock.ts'
 

@@ -1,6 +1,7 @@
 /** Begins a transaction with or without the write lock. */
+
+import type { Deadline } from 'kontiki/internal/api/calls/index.js'
 import { checkSwitch } from 'kontiki/internal/base/options.js'
-import type { Deadline } from 'kontiki/internal/library'
 import type { WriteLockClient } from '../write-lock/client/client.ts'
 import type { TransactionLock, WriteLockSettings } from '../write-lock/client/transaction-lock.ts'
 import type { TransactionCallbackSettings, TransactionSettings } from './transaction-settings.ts'

@@ -3,12 +3,12 @@
  * behind or busy. A server that lacks the earlier statements asks the transaction for them.
  */
 import type { KontikiError, OperationSettings } from 'kontiki'
-import { Deadline } from 'kontiki/internal/library'
+import { Deadline } from 'kontiki/internal/api/calls/index.js'
 import type { Call } from '../engine/commands.ts'
-import { SqlError } from '../engine/errors.ts'
 import type { StepRequest } from '../engine/requests.ts'
 import { repeat } from '../engine/runtime.ts'
 import { answerOrThrow, type TrialEnd } from '../engine/trial.ts'
+import { SqlError } from '../sql/errors.ts'
 import { type CopyLag, stallCheckMs } from './copy-lag.ts'
 import { askForStep } from './large-results.ts'
 import {

@@ -3,9 +3,9 @@
  * a synchronous driver. The transaction waits for them. It fails if the program has missed an
  * error, or may have taken a promise for its result.
  */
-import { type CallClock, sleep } from 'kontiki/internal/library'
-import { refusal, type SqlError } from '../engine/errors.ts'
+import { type CallClock, sleep } from 'kontiki/internal/api/calls/index.js'
 import type { Runtime } from '../engine/runtime.ts'
+import { refusal, type SqlError } from '../sql/errors.ts'
 import { type Settled, StatementUse } from './statement-use.ts'
 import { UnhandledErrors } from './unhandled-errors.ts'
 

@@ -1,5 +1,5 @@
 /** An export of Cloudflare D1 is a dump with another first line, and without BEGIN and COMMIT. */
-import { tokensOf } from '../engine/sql-text.ts'
+import { tokensOf } from '../sql/sql-text.ts'
 import { type ScriptStatement, sqlite3Format } from './dump-reader.ts'
 import { isCounterReset, isSqlite3Statement, objectOf } from './dump-statements.ts'
 

@@ -1,5 +1,5 @@
 /** Reads the beginning of a script for as long as that script could be a dump. */
-import { realClock, waitAtMost } from 'kontiki/internal/library'
+import { realClock, waitAtMost } from 'kontiki/internal/api/runtime/index.js'
 import { writeBytesMax } from '../engine/pieces.ts'
 import { isSqlite3Statement, selfContainedCheck } from './dump-statements.ts'
 

@@ -1,5 +1,5 @@
 /** Recognises the statements of a dump. */
-import { tokensOf } from '../engine/sql-text.ts'
+import { tokensOf } from '../sql/sql-text.ts'
 
 const name = /(?:"[^"]*")+|(?:'[^']*')+|`[^`]*`|\[[^\]]*\]|[^\s"(]+/.source
 

@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { Database } from '../client/database.ts'
 import { type Driver, openDriver } from '../engine/driver.ts'
-import { codeOf, refusal, SqlError } from '../engine/errors.ts'
+import { codeOf, refusal, SqlError } from '../sql/errors.ts'
 import { d1Remedy, withFramedExport } from './d1-export.ts'
 import { type Dump, DumpReader, type ScriptStatement, sqlite3Format } from './dump-reader.ts'
 import {

@@ -1,5 +1,5 @@
 /** Reads all rows of a schema query in pages, since they can exceed the limit of one result. */
-import { SqlError } from './errors.ts'
+import { SqlError } from '../sql/errors.ts'
 import type { PackedTable } from './values.ts'
 
 export type Run = (sql: string) => Promise<PackedTable>

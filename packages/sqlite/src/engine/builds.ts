@@ -6,10 +6,10 @@
  * statement, and its error would differ from that of the other builds.
  */
 import { createHash } from 'node:crypto'
+import { refusal, SqlError } from '../sql/errors.ts'
+import { type Token, tokensOf } from '../sql/sql-text.ts'
+import { tablesIn } from '../sql/table-names.ts'
 import { type Driver, type DriverName, openDriver } from './driver.ts'
-import { refusal, SqlError } from './errors.ts'
-import { type Token, tokensOf } from './sql-text.ts'
-import { tablesIn } from './table-names.ts'
 import { encode } from './values.ts'
 
 interface BuildTrait {

@@ -3,7 +3,7 @@
  * the database refuses all statements until a majority agrees again. The metadata `dispute` names
  * the sides. Only the log changes it, so all members refuse the same entries.
  */
-import { SqlError } from './errors.ts'
+import { SqlError } from '../sql/errors.ts'
 
 /** The `run` value of a `report` command that sets the dispute, from `revision6` on. */
 export const disputeReportId = 'dispute'

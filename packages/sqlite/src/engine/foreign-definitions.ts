@@ -2,9 +2,10 @@
  * An imported file can have tables and indexes that the drivers read, but cannot create. An export
  * creates them again, so it needs definitions that work.
  */
+
+import { refusal } from '../sql/errors.ts'
+import { tokensOf } from '../sql/sql-text.ts'
 import { type Driver, openDriver } from './driver.ts'
-import { refusal } from './errors.ts'
-import { tokensOf } from './sql-text.ts'
 
 /** Matches SQLite's error for a string in double quotes, which its older builds accept. */
 export const doubleQuotedPattern: RegExp = /no such column: "(.*)" - should this be a string/s

@@ -2,9 +2,10 @@
  * The check at the end of a write that has turned foreign keys off. An imported file can have rows
  * without a parent, so only the rows that the write itself has orphaned count.
  */
+
+import { codeOf, SqlError } from '../sql/errors.ts'
+import { tokensOf } from '../sql/sql-text.ts'
 import type { Connection } from './connection.ts'
-import { codeOf, SqlError } from './errors.ts'
-import { tokensOf } from './sql-text.ts'
 
 /** The number of broken references in each table; Infinity if a parent key has no unique index. */
 type Orphans = ReadonlyMap<string, number>

@@ -1,9 +1,9 @@
 /** The segments of full-text indexes: merges them, and detects their limit of 2,000. */
 import { statfsSync } from 'node:fs'
 import { dirname } from 'node:path'
+import { deterministicError, SqlError } from '../sql/errors.ts'
 import type { Connection } from './connection.ts'
 import { type Driver, quotedName } from './driver.ts'
-import { deterministicError, SqlError } from './errors.ts'
 
 /** With `crisismerge` up to this value, FTS5 stays far below its limit of 2,000 segments. */
 const safeCrisisMergeMax = 500

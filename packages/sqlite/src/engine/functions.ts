@@ -5,9 +5,9 @@
 
 import { createHash, randomBytes } from 'node:crypto'
 import { isBytes } from 'kontiki/internal/base/realms.js'
+import { refusal, SqlError } from '../sql/errors.ts'
+import { memoized } from '../sql/sql-text.ts'
 import { type Driver, type Prepared, versionOf } from './driver.ts'
-import { refusal, SqlError } from './errors.ts'
-import { memoized } from './sql-text.ts'
 import type { SqlValue } from './values.ts'
 
 /** The values from a log entry that make a write's time and random numbers deterministic. */

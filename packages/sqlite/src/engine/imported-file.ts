@@ -1,11 +1,12 @@
 /** Validates an imported file, and decides which migrations count as already applied in it. */
+
+import { codeOf, refusal, SqlError } from '../sql/errors.ts'
+import { parse, tokensOf } from '../sql/sql-text.ts'
 import { checkPortable } from './builds.ts'
 import type { Connection } from './connection.ts'
 import { type Driver, quotedName } from './driver.ts'
-import { codeOf, refusal, SqlError } from './errors.ts'
 import { timeArgumentPositions } from './functions.ts'
 import { largestRowid, largestRowidError, rowidOf } from './rowids.ts'
-import { parse, tokensOf } from './sql-text.ts'
 
 const isUserObject = "NOT GLOB 'sqlite_*' AND one.name NOT GLOB '_kontiki_*'"
 

@@ -11,6 +11,7 @@ import { randomUUID } from 'node:crypto'
 import { unknownCode } from '../bytecode/control-flow.ts'
 import { hasKnownSteps, type Instruction } from '../bytecode/effects.ts'
 import { describePlan, flowOf, isMetered } from '../bytecode/metered-loops.ts'
+import { memoized } from '../sql/sql-text.ts'
 import type { Driver, Prepared } from './driver.ts'
 import { withMeter } from './metered-sql.ts'
 import {
@@ -21,7 +22,6 @@ import {
 } from './pattern-costs.ts'
 import type { SchemaFacts } from './schema-facts.ts'
 import { prepareSearchCheck, type SearchCheck, Tokenizers } from './search-probe.ts'
-import { memoized } from './sql-text.ts'
 import { StatementCache } from './statement-memory.ts'
 import type { SqlValue } from './values.ts'
 

@@ -8,9 +8,9 @@
  */
 import { type ControlFlow, unknownCode } from '../bytecode/control-flow.ts'
 import type { Instruction } from '../bytecode/effects.ts'
+import { type Token, tokensOf } from '../sql/sql-text.ts'
 import { quotedName } from './driver.ts'
 import type { SchemaFacts } from './schema-facts.ts'
-import { type Token, tokensOf } from './sql-text.ts'
 
 export interface MeteredSql {
   readonly sql: string

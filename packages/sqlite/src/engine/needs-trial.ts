@@ -13,10 +13,11 @@
  * Triggers, cascades, large values and each earlier `INSERT … SELECT` of a batch multiply an
  * estimate. A long insert that repeats one row of parameters counts as a batch of short ones.
  */
+
+import { beginsAsChange, tokensOf } from '../sql/sql-text.ts'
 import { decodeCommand, type Step } from './commands.ts'
 import type { Connection } from './connection.ts'
 import type { Engine } from './engine.ts'
-import { beginsAsChange, tokensOf } from './sql-text.ts'
 
 /** An upper estimate in milliseconds for each statement; `true` if any statement is unbounded. */
 export type Estimates = readonly number[] | true

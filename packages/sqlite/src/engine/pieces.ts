@@ -2,9 +2,10 @@
  * A write that is too large for one request enters the log in pieces, and a final `join` entry runs
  * it. Until then, each piece is a row of `_kontiki_import`, keyed by its negated log index.
  */
+
+import { SqlError } from '../sql/errors.ts'
 import { type Command, decodeCommand, type PieceCommand } from './commands.ts'
 import type { Connection } from './connection.ts'
-import { SqlError } from './errors.ts'
 import { decodeWrapped } from './transaction-commands.ts'
 import { malformed } from './values.ts'
 

@@ -8,9 +8,9 @@
  * the database does not keep.
  */
 import type { Instruction } from '../bytecode/effects.ts'
+import { tokensOf } from '../sql/sql-text.ts'
 import { patternFunctions } from './pattern-costs.ts'
 import type { SchemaFacts } from './schema-facts.ts'
-import { tokensOf } from './sql-text.ts'
 import type { SqlValue } from './values.ts'
 
 export interface PlanInputs {

@@ -1,8 +1,9 @@
 /** Procedures: functions of the program that read and write in one transaction, on every server. */
+
+import { dateReplacementFor } from 'kontiki/internal/api/machines/index.js'
 import { withEntryTime } from 'kontiki/internal/base/entry-time.js'
-import { dateReplacementFor } from 'kontiki/internal/library'
-import { isLocalFailure } from 'kontiki/internal/state-machine'
-import { deterministicError, SqlError } from './errors.ts'
+import { isLocalFailure } from 'kontiki/internal/consensus/state-machine/index.js'
+import { deterministicError, SqlError } from '../sql/errors.ts'
 import type { Entry } from './functions.ts'
 import { type GivenParams, type PackedTable, type Row, type RunResult, resultOf } from './values.ts'
 

@@ -1,8 +1,8 @@
 /** Tries migrations in memory: for a database that is not active yet, and before an import. */
 import { realpathSync, statSync } from 'node:fs'
+import { SqlError } from '../sql/errors.ts'
 import { openDriver } from './driver.ts'
 import { Engine, internalTablesSql } from './engine.ts'
-import { SqlError } from './errors.ts'
 import { databaseFeatures } from './features.ts'
 import type { Runtime } from './runtime.ts'
 import { decodeResponse, encode } from './values.ts'

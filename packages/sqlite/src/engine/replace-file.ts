@@ -1,9 +1,9 @@
 /** Gives an exported database its final name, without destroying or corrupting another file. */
 import { existsSync, readlinkSync, realpathSync, renameSync, statSync } from 'node:fs'
 import { dirname, resolve } from 'node:path'
-import { isWindows, retryWhileInUse } from 'kontiki/internal/disk'
+import { isWindows, retryWhileInUse } from 'kontiki/internal/cluster/disk/index.js'
+import { codeOf, refusal, type SqlError } from '../sql/errors.ts'
 import { type Driver, type DriverName, openDriver } from './driver.ts'
-import { codeOf, refusal, type SqlError } from './errors.ts'
 
 /** Follows a symbolic link, which a rename would replace. Its target need not exist. */
 export function linkTarget(path: string): string {

@@ -3,13 +3,14 @@
  * parent. With foreign keys on, DROP TABLE cascades. If Kontiki has turned them off for a rebuild,
  * the child rows stay, even if other rows take the keys. A program's own OFF is not checked.
  */
+
+import { SqlError } from '../sql/errors.ts'
+import { outlineOf } from '../sql/outline.ts'
+import type { Token } from '../sql/sql-text.ts'
+import { tablesIn } from '../sql/table-names.ts'
 import type { Connection, Statement } from './connection.ts'
 import { quotedName } from './driver.ts'
-import { SqlError } from './errors.ts'
-import { outlineOf } from './outline.ts'
 import { columnsOf, compareSamples, type RowSample, readSample } from './row-sample.ts'
-import type { Token } from './sql-text.ts'
-import { tablesIn } from './table-names.ts'
 
 /** Precedes a DROP TABLE for which Kontiki, and not the program, has turned foreign keys off. */
 export const presumedRebuildSql = "SELECT 'kontiki: the next statement may begin a rebuild'"

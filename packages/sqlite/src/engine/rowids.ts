@@ -3,9 +3,9 @@
  * random, and AUTOINCREMENT fails with the code of a full disk.
  */
 import { type Instruction, tableOf } from '../bytecode/effects.ts'
+import { refusal, type SqlError } from '../sql/errors.ts'
+import { tokensOf } from '../sql/sql-text.ts'
 import { type Driver, quotedName } from './driver.ts'
-import { refusal, type SqlError } from './errors.ts'
-import { tokensOf } from './sql-text.ts'
 
 export const largestRowid: bigint = 2n ** 63n - 1n
 

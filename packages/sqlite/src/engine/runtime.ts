@@ -1,5 +1,6 @@
 /** The clocks and the unique names that a database uses. A simulation passes its own. */
-import { type CallClock, realClock } from 'kontiki/internal/library'
+import type { CallClock } from 'kontiki/internal/api/calls/index.js'
+import { realClock } from 'kontiki/internal/api/runtime/index.js'
 import { type EngineRuntime, realEngineRuntime } from './engine-runtime.ts'
 
 export interface Runtime extends CallClock, EngineRuntime {

@@ -1,7 +1,8 @@
 /** The facts about tables and indexes with which statements are measured, for one schema. */
+
+import { memoized, tokensOf } from '../sql/sql-text.ts'
 import { type Prepared, quotedName } from './driver.ts'
 import { rowidOf } from './rowids.ts'
-import { memoized, tokensOf } from './sql-text.ts'
 
 export interface TableFacts {
   /** A name of the rowid; null for a table without one. */

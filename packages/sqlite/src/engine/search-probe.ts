@@ -7,11 +7,11 @@ import { type ControlFlow, unknownCode } from '../bytecode/control-flow.ts'
 import type { Instruction } from '../bytecode/effects.ts'
 import { repeats } from '../bytecode/metered-loops.ts'
 import { partsOf } from '../bytecode/string-parts.ts'
+import { memoized, tokensOf } from '../sql/sql-text.ts'
 import { type Driver, quotedName } from './driver.ts'
 import { textOf } from './pattern-costs.ts'
 import type { SchemaFacts } from './schema-facts.ts'
 import { rangeOf, SearchPages, type TermRange } from './search-pages.ts'
-import { memoized, tokensOf } from './sql-text.ts'
 import type { SqlValue } from './values.ts'
 
 const queryLengthMax = 1000

@@ -2,7 +2,7 @@
  * Rewords errors for the operator of a server. Their own texts cannot change: they can be results
  * of log entries, which members of two releases compare.
  */
-import { kindOf } from './errors.ts'
+import { kindOf } from '../sql/errors.ts'
 import { settingName } from './setting-names.ts'
 
 export function withServerAdvice(message: string, error: unknown): string {

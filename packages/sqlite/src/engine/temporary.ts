@@ -3,8 +3,8 @@
  * entry that has created them: a restarted server would lack them.
  */
 
+import { refusal } from '../sql/errors.ts'
 import { type Driver, quotedName } from './driver.ts'
-import { refusal } from './errors.ts'
 
 const unsupportedObjectsQuery = `SELECT name FROM sqlite_temp_schema WHERE name = 'sqlite_sequence'
   OR rootpage = 0 AND type = 'table' OR lower(name) IN (SELECT lower(name) FROM sqlite_schema)`

@@ -9,7 +9,7 @@ import { utf8Decode } from 'kontiki/internal/base/bytes.js'
 import { isBytes } from 'kontiki/internal/base/realms.js'
 import { Slab } from 'kontiki/internal/base/slab.js'
 import { Pace, type Steps, workOfBytes } from 'kontiki/internal/base/steps.js'
-import { SqlError } from './errors.ts'
+import { SqlError } from '../sql/errors.ts'
 
 /** A value in a row. An integer is a bigint only if a number cannot hold it exactly. */
 export type SqlValue = null | number | bigint | string | Uint8Array

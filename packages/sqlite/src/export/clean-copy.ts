@@ -1,7 +1,7 @@
 /** Runs clean-main.ts. It is a process, because only its end can stop a running statement. */
 import { execFile } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
-import { packageFile } from 'kontiki/internal/library'
+import { packageFile } from 'kontiki/internal/api/runtime/index.js'
 import { helperEnvironment } from '../member/helper-process.ts'
 import type { CleanFailure } from './clean-main.ts'
 

@@ -5,9 +5,9 @@
 import { writeFileSync } from 'node:fs'
 import { text } from 'node:stream/consumers'
 import { type Driver, openDriver, quotedName } from '../engine/driver.ts'
-import { codeOf } from '../engine/errors.ts'
 import { requotedDefinitions } from '../engine/foreign-definitions.ts'
 import { optimizeFullTextIndexes } from '../engine/full-text.ts'
+import { codeOf } from '../sql/errors.ts'
 
 export interface CleanFailure {
   readonly code: string | undefined

@@ -2,7 +2,7 @@
 import { sqlite3Format } from '../dump/dump-reader.ts'
 import { type Driver, openDriver, quotedName } from '../engine/driver.ts'
 import { rowidNames } from '../engine/rowids.ts'
-import { splitScript, tokensOf } from '../engine/sql-text.ts'
+import { splitScript, tokensOf } from '../sql/sql-text.ts'
 import {
   exactColumn,
   exactLiteralOf,

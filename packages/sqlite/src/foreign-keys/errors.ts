@@ -1,6 +1,7 @@
 /** The refusals of statements whose effect depends on `PRAGMA foreign_keys`. */
-import { kindOf, SqlError, withKind } from '../engine/errors.ts'
+
 import { renamedFirstAdvice } from '../engine/replaced-tables.ts'
+import { kindOf, SqlError, withKind } from '../sql/errors.ts'
 
 export const unknownSettingAdvice: string =
   'a PRAGMA foreign_keys of another connection may be meant for it. To keep the child rows, send ' +

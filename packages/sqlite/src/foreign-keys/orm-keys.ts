@@ -1,7 +1,7 @@
 /** An ORM object has one `PRAGMA foreign_keys`, because its own driver has one connection. */
 
-import { droppedTable } from '../engine/dropped-table.ts'
-import type { KeySetting } from '../engine/pragma.ts'
+import { droppedTable } from '../sql/dropped-table.ts'
+import type { KeySetting } from '../sql/pragma.ts'
 import type { Expectation } from './transaction-keys.ts'
 
 interface OrmState {

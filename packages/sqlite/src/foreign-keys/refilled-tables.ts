@@ -3,9 +3,9 @@
  * statements. The finding counts only while a member runs release 0.10.0: until `revision6` is
  * active, no entry checks the rows.
  */
-import { outlineOf } from '../engine/outline.ts'
-import { firstWordOf } from '../engine/sql-text.ts'
-import { tablesIn } from '../engine/table-names.ts'
+import { outlineOf } from '../sql/outline.ts'
+import { firstWordOf } from '../sql/sql-text.ts'
+import { tablesIn } from '../sql/table-names.ts'
 import { changesChildren, type ForeignKey } from './schema.ts'
 import { comparableName } from './statement-text.ts'
 

@@ -1,8 +1,8 @@
 /** The foreign keys of a database, and the SQL that examines their rows. */
 import { allRows, type Run } from '../engine/all-rows.ts'
 import { quotedName } from '../engine/driver.ts'
-import { outlineOf } from '../engine/outline.ts'
-import { tablesIn } from '../engine/table-names.ts'
+import { outlineOf } from '../sql/outline.ts'
+import { tablesIn } from '../sql/table-names.ts'
 import { assignedNames, comparableName, replacesRows, tablesOfDeletes } from './statement-text.ts'
 
 export interface ForeignKey {

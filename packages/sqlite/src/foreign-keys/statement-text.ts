@@ -1,6 +1,6 @@
 /** What the text of a statement shows about the rows that it can remove. */
-import { outlineOf } from '../engine/outline.ts'
-import type { Token } from '../engine/sql-text.ts'
+import { outlineOf } from '../sql/outline.ts'
+import type { Token } from '../sql/sql-text.ts'
 
 /** Ignores case, and the quotes that SQL doubles within a name. */
 export function comparableName(name: unknown): string {

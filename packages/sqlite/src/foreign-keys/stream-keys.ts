@@ -2,10 +2,10 @@
  * A libSQL stream has its own `PRAGMA foreign_keys`, as on libSQL's server. But many clients open a
  * stream for each call, so an OFF that ends a request may be meant for other streams.
  */
-import type { CallClock } from 'kontiki/internal/library'
-import { droppedTable } from '../engine/dropped-table.ts'
-import type { KeySetting } from '../engine/pragma.ts'
-import { firstWordOf, isRead } from '../engine/sql-text.ts'
+import type { CallClock } from 'kontiki/internal/api/calls/index.js'
+import { droppedTable } from '../sql/dropped-table.ts'
+import type { KeySetting } from '../sql/pragma.ts'
+import { firstWordOf, isRead } from '../sql/sql-text.ts'
 import type { Expectation } from './transaction-keys.ts'
 
 type State =

@@ -5,12 +5,12 @@
  */
 import type { Run } from '../engine/all-rows.ts'
 import { quotedName } from '../engine/driver.ts'
-import { droppedTable } from '../engine/dropped-table.ts'
-import { kindOf, SqlError } from '../engine/errors.ts'
-import { type KeySetting, parseForeignKeys, readsForeignKeys } from '../engine/pragma.ts'
 import { presumedRebuildSql } from '../engine/replaced-tables.ts'
-import { firstWordOf, isTemporaryDefinition } from '../engine/sql-text.ts'
 import type { PackedTable } from '../engine/values.ts'
+import { droppedTable } from '../sql/dropped-table.ts'
+import { kindOf, SqlError } from '../sql/errors.ts'
+import { type KeySetting, parseForeignKeys, readsForeignKeys } from '../sql/pragma.ts'
+import { firstWordOf, isTemporaryDefinition } from '../sql/sql-text.ts'
 import {
   checkedCommitAdvice,
   lostCascadeError,

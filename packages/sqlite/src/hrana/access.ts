@@ -1,7 +1,7 @@
 /** Decides which HTTP requests may use the database. */
 import { hash, timingSafeEqual } from 'node:crypto'
 import { checkSwitch, OptionError } from 'kontiki/internal/base/options.js'
-import { checkPort, weaknessOf } from 'kontiki/internal/transport'
+import { checkPort, weaknessOf } from 'kontiki/internal/cluster/transport/index.js'
 import { RequestError } from './errors.ts'
 
 /** Throws unless a request has access. */

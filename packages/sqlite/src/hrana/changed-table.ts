@@ -1,5 +1,5 @@
 /** Finds the table that a statement changes. */
-import type { Token } from '../engine/sql-text.ts'
+import type { Token } from '../sql/sql-text.ts'
 
 /** The verbs that can follow the tables of a WITH clause. */
 const verbPattern = /^(select|values|insert|replace|update|delete)$/

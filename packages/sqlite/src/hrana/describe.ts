@@ -1,10 +1,10 @@
 /** Describes the parameters and the columns of a statement, through queries that return no rows. */
 
 import { Pace } from 'kontiki/internal/base/steps.js'
-import { SqlError } from '../engine/errors.ts'
-import { outlineOf } from '../engine/outline.ts'
 import { runPaced } from '../engine/paced.ts'
-import { parsePragma } from '../engine/pragma.ts'
+import { SqlError } from '../sql/errors.ts'
+import { outlineOf } from '../sql/outline.ts'
+import { parsePragma } from '../sql/pragma.ts'
 import { changedTable, indexOfVerb } from './changed-table.ts'
 import type { Connection } from './connection.ts'
 import { bindStatement, type Column, columnsOf } from './results.ts'

@@ -1,7 +1,7 @@
 /** Errors with the codes of libSQL's server (libsql-server/src/hrana/stmt.rs). */
 import { KontikiError } from 'kontiki'
-import { kindOf } from '../engine/errors.ts'
 import { withServerAdvice } from '../engine/server-advice.ts'
+import { kindOf } from '../sql/errors.ts'
 
 /** An error as the protocol sends it. */
 export interface WireError {

@@ -1,7 +1,8 @@
 /** The HTTP endpoints of libSQL's protocol, Hrana. */
+
+import { type CallClock, onAbort } from 'kontiki/internal/api/calls/index.js'
 import { checkNames, checkSwitch } from 'kontiki/internal/base/options.js'
-import { checkTime } from 'kontiki/internal/client'
-import { type CallClock, onAbort } from 'kontiki/internal/library'
+import { checkTime } from 'kontiki/internal/consensus/client/index.js'
 import type { Database } from '../client/database.ts'
 import { clockOf } from '../client/statements.ts'
 import { lockSettingsOf, type TransactionSettings } from '../client/transaction-settings.ts'

@@ -1,6 +1,6 @@
 /** The streams that stay open between requests, and the batons with which clients continue them. */
 import { randomUUID } from 'node:crypto'
-import type { CallClock } from 'kontiki/internal/library'
+import type { CallClock } from 'kontiki/internal/api/calls/index.js'
 import { RequestError, StatementError } from './errors.ts'
 import { streamIdleMs, streamsMax } from './limits.ts'
 import type { Stream } from './stream.ts'

@@ -1,6 +1,7 @@
 /** Numbers the parameters of a statement as SQLite does, and finds the argument for each. */
-import { type Token, tokensOf } from '../engine/sql-text.ts'
+
 import type { SqlValue } from '../engine/values.ts'
+import { type Token, tokensOf } from '../sql/sql-text.ts'
 import { StatementError } from './errors.ts'
 import { parametersMax } from './limits.ts'
 import type { Step } from './requests.ts'

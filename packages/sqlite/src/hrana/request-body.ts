@@ -1,5 +1,5 @@
 /** Reads the JSON of an HTTP request, within the limits for its size and its nesting. */
-import type { CallClock } from 'kontiki/internal/library'
+import type { CallClock } from 'kontiki/internal/api/calls/index.js'
 import { runPaced } from '../engine/paced.ts'
 import { malformedRequest, requestTooLarge } from './errors.ts'
 import { parseJson } from './json-reader.ts'

@@ -1,9 +1,9 @@
 /** Binds a statement so that its result has types, and converts that result for the client. */
 
 import { type Pace, type Steps, workOfBytes } from 'kontiki/internal/base/steps.js'
-import { typedResultMark } from '../engine/sql-text.ts'
 import type { Params, SqlValue, Table } from '../engine/values.ts'
 import { bind, columnNames } from '../session/binding.ts'
+import { typedResultMark } from '../sql/sql-text.ts'
 import { withParameterNames } from './parameters.ts'
 import { isRowChange, type Statement } from './statement.ts'
 import { encodeValue, lengthOf, type WireValue } from './values.ts'

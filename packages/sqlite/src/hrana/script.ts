@@ -1,7 +1,7 @@
 /** Reads the statements of a client's SQL in one pass over its tokens, and in steps. */
 import { type Pace, type Steps, workOfBytes } from 'kontiki/internal/base/steps.js'
-import { Scanner } from '../engine/scanner.ts'
-import { memoized, StatementEnds } from '../engine/sql-text.ts'
+import { Scanner } from '../sql/scanner.ts'
+import { memoized, StatementEnds } from '../sql/sql-text.ts'
 import { StatementError } from './errors.ts'
 import { type Statement, StatementReader } from './statement.ts'
 

@@ -1,12 +1,12 @@
 /** What the text of a client's statement shows: its kind, its parameters and its result. */
 
-import { refusal } from '../engine/errors.ts'
-import { parseForeignKeys, readsForeignKeys } from '../engine/pragma.ts'
-import { isRead, type Token } from '../engine/sql-text.ts'
-import { tablesIn } from '../engine/table-names.ts'
 import { parseSavepoint } from '../engine/transaction-commands.ts'
 import { transactionControl } from '../session/session.ts'
 import { answerTuning } from '../session/tuning.ts'
+import { refusal } from '../sql/errors.ts'
+import { parseForeignKeys, readsForeignKeys } from '../sql/pragma.ts'
+import { isRead, type Token } from '../sql/sql-text.ts'
+import { tablesIn } from '../sql/table-names.ts'
 import { ParameterNumbers, type Parameters } from './parameters.ts'
 
 /** The kinds `query` and `write` run as they are. The others concern the client's connection. */

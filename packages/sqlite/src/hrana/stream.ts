@@ -1,5 +1,5 @@
 /** A stream: one client's connection and stored SQL, which can span several HTTP requests. */
-import type { CallClock } from 'kontiki/internal/library'
+import type { CallClock } from 'kontiki/internal/api/calls/index.js'
 import { clockOf } from '../client/statements.ts'
 import { type BatchContext, checkResponseSize, runBatch, type StepOutcome } from './batch.ts'
 import { isClosingBatch, runClosingBatch } from './closing-batch.ts'

@@ -4,7 +4,8 @@
  * that has happened, the job with the most time left goes first for a while. A burst that fits into
  * its timeout keeps its order, and loses nothing.
  */
-import { type CallClock, warnOnce } from 'kontiki/internal/library'
+import type { CallClock } from 'kontiki/internal/api/calls/index.js'
+import { warnOnce } from 'kontiki/internal/api/settings/index.js'
 
 /** This many jobs that have begun too late show an overload. */
 const lateStartsMin = 3

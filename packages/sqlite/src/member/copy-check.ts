@@ -1,7 +1,7 @@
 /** Checks a database that has been unpacked from a snapshot or a backup, before it is used. */
-import { isDamage } from 'kontiki/internal/state-machine'
+import { isDamage } from 'kontiki/internal/consensus/state-machine/index.js'
 import { type Driver, type DriverName, openDriver } from '../engine/driver.ts'
-import { codeOf, deterministicError } from '../engine/errors.ts'
+import { codeOf, deterministicError } from '../sql/errors.ts'
 
 export interface CopyFinding {
   /**

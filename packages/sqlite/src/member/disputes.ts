@@ -4,7 +4,7 @@
  * all rows, and writes its verdict into the log. See `engine/dispute.ts` for the effect.
  */
 import type { DiskCalls, DiskMember } from 'kontiki'
-import { sleep } from 'kontiki/internal/library'
+import { sleep } from 'kontiki/internal/api/calls/index.js'
 import { compareRange, propose } from '../client/database.ts'
 import type { Position } from '../engine/checksum.ts'
 import { disputeReportId, uncompared } from '../engine/dispute.ts'

@@ -4,8 +4,8 @@
  */
 import { KontikiError } from 'kontiki'
 import type { Checksum, Position } from '../engine/checksum.ts'
-import { memoized } from '../engine/sql-text.ts'
 import { decode, encode, errorCodeOf } from '../engine/values.ts'
+import { memoized } from '../sql/sql-text.ts'
 import type { HelperPool } from './helper-pool.ts'
 
 /** The minimum time between page checks, or a corrupt SQL index could start one for each query. */

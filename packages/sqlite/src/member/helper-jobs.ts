@@ -1,6 +1,6 @@
 /** Runs the jobs of one helper on one connection, and converts their errors to replies. */
 import type { Engine } from '../engine/engine.ts'
-import { codeOf, SqlError } from '../engine/errors.ts'
+import { codeOf, SqlError } from '../sql/errors.ts'
 import { Jobs, requireFile } from './jobs.ts'
 import { TrialJobs } from './trial-jobs.ts'
 

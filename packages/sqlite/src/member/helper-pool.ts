@@ -4,9 +4,10 @@
  */
 
 import { KontikiError } from 'kontiki'
-import { type CallClock, onAbort, packageFile } from 'kontiki/internal/library'
+import { type CallClock, onAbort } from 'kontiki/internal/api/calls/index.js'
+import { packageFile } from 'kontiki/internal/api/runtime/index.js'
 import type { DatabaseDefinition } from '../engine/definition.ts'
-import { SqlError } from '../engine/errors.ts'
+import { SqlError } from '../sql/errors.ts'
 import { AdmissionQueue, overloadText } from './admission-queue.ts'
 import type { Reply } from './helper-jobs.ts'
 import { HelperProcess } from './helper-process.ts'

@@ -4,10 +4,10 @@
  * comparison is possible, the transfer goes ahead: the cluster may need the member for a majority.
  */
 import { type DiskCalls, type DiskMember, KontikiError } from 'kontiki'
-import { sleep } from 'kontiki/internal/library'
+import { sleep } from 'kontiki/internal/api/calls/index.js'
 import { compareRange } from '../client/database.ts'
 import { noTable, type Position } from '../engine/checksum.ts'
-import { SqlError } from '../engine/errors.ts'
+import { SqlError } from '../sql/errors.ts'
 import type { DatabaseFile } from './database-file.ts'
 
 /** A member that does not answer within this time is left out of the comparison. */

@@ -1,5 +1,5 @@
 /** Runs the jobs of a database file one after the other. */
-import { codeOf } from '../engine/errors.ts'
+import { codeOf } from '../sql/errors.ts'
 
 export class JobQueue {
   /** Resolves when the last job has ended; null if the queue is empty. */

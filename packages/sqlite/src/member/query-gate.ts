@@ -2,8 +2,10 @@
  * Creates a gap between the queries in helpers. SQLite can empty its write-ahead log only while no
  * query reads it, and queries that overlap would let the log grow without limit.
  */
+
+import type { CallClock } from 'kontiki/internal/api/calls/index.js'
+import { waitAtMost } from 'kontiki/internal/api/runtime/index.js'
 import { assert } from 'kontiki/internal/base/assert.js'
-import { type CallClock, waitAtMost } from 'kontiki/internal/library'
 
 /** The minimum time for which new queries are held back, so that running queries can finish. */
 const gapWaitMsMin = 250

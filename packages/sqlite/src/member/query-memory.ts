@@ -1,8 +1,8 @@
 /** The memory limit of a query in a helper process: the jobs to which it applies, and its error. */
 import type { TrialRequest } from '../engine/requests.ts'
 import { settingName } from '../engine/setting-names.ts'
-import { isRead } from '../engine/sql-text.ts'
 import type { TrialEnd } from '../engine/trial.ts'
+import { isRead } from '../sql/sql-text.ts'
 import type { Reply } from './helper-jobs.ts'
 
 export const defaultQueryMemoryBytesMax: number = 384 * 1024 * 1024

@@ -1,6 +1,6 @@
 /** Reads of a member's own file. If a repair closes that file, they continue with the next one. */
 import { KontikiError } from 'kontiki'
-import { Deadline } from 'kontiki/internal/library'
+import { Deadline } from 'kontiki/internal/api/calls/index.js'
 import type { OwnCopy } from '../client/route.ts'
 import { largeResultBytesMax } from '../engine/values.ts'
 import type { DatabaseFile } from './database-file.ts'

@@ -4,7 +4,8 @@
  */
 import { deserialize, serialize } from 'node:v8'
 import type { DiskCalls, DiskMachine, DiskState } from 'kontiki'
-import { type DefinedRunner, onAbort, sleep } from 'kontiki/internal/library'
+import { onAbort, sleep } from 'kontiki/internal/api/calls/index.js'
+import type { DefinedRunner } from 'kontiki/internal/api/machines/index.js'
 import { Database } from '../client/database.ts'
 import type { DatabaseDefinition } from '../engine/definition.ts'
 import { Engine } from '../engine/engine.ts'

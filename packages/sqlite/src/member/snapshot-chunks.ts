@@ -1,7 +1,8 @@
 /** Reads the file of a database for a snapshot, without the remains of deleted rows. */
 import type { FileHandle } from 'node:fs/promises'
+import type { CallClock } from 'kontiki/internal/api/calls/index.js'
+import { waitAtMost } from 'kontiki/internal/api/runtime/index.js'
 import { defineLimit } from 'kontiki/internal/base/limits.js'
-import { type CallClock, waitAtMost } from 'kontiki/internal/library'
 import type { FileHealth } from './file-health.ts'
 import type { HelperPool } from './helper-pool.ts'
 import { eraseUnused, firstPageMap, type PageMap } from './page-map.ts'

@@ -3,12 +3,12 @@ import { constants, copyFileSync, mkdtempSync, readdirSync, rmSync, statSync } f
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { isOutOfSpace, noSpaceText } from 'kontiki/internal/base/space.js'
-import { removeAbandoned } from 'kontiki/internal/disk'
-import { isDamage } from 'kontiki/internal/state-machine'
+import { removeAbandoned } from 'kontiki/internal/cluster/disk/index.js'
+import { isDamage } from 'kontiki/internal/consensus/state-machine/index.js'
 import { checksumOf } from '../engine/checksum.ts'
 import { Engine, internalTablesSql } from '../engine/engine.ts'
 import { realEngineRuntime } from '../engine/engine-runtime.ts'
-import { codeOf } from '../engine/errors.ts'
+import { codeOf } from '../sql/errors.ts'
 import { Jobs } from './jobs.ts'
 
 export type DatabaseCheck =

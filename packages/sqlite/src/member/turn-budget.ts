@@ -3,7 +3,7 @@
  * sent in time. Work beyond the budget waits for the next turns, in the order of its arrival.
  */
 import type { OperationSettings } from 'kontiki'
-import { Deadline, onAbort } from 'kontiki/internal/library'
+import { Deadline, onAbort } from 'kontiki/internal/api/calls/index.js'
 import type { Runtime } from '../engine/runtime.ts'
 
 /** Less time is carried over into the next turn, which saves a callback in most turns. */

@@ -1,9 +1,8 @@
 /** The settings that all adapters have, and how they bind numbers. */
-import { checkSwitch } from 'kontiki/internal/base/options.js'
-import { knownOptions } from 'kontiki/internal/library'
+import { checkSwitch, knownOptions } from 'kontiki/internal/base/options.js'
 import { type TransactionSettings, transactionOptions } from '../client/transaction-settings.ts'
-import { Scanner } from '../engine/scanner.ts'
 import { objectOf, type Params, type Table } from '../engine/values.ts'
+import { Scanner } from '../sql/scanner.ts'
 import { withOriginalTables, withoutOwnTables } from './own-tables.ts'
 
 /** The last argument of an adapter. The settings of `Database.begin` apply to each transaction. */

@@ -1,7 +1,7 @@
 /** Hides Kontiki's own tables from schema tools, which would try to parse, compare or drop them. */
-import { hasKnownSchema, parsePragma } from '../engine/pragma.ts'
-import { firstWordOf, type Token, tokensOf } from '../engine/sql-text.ts'
-import { findTableNames } from '../engine/table-names.ts'
+import { hasKnownSchema, parsePragma } from '../sql/pragma.ts'
+import { firstWordOf, type Token, tokensOf } from '../sql/sql-text.ts'
+import { findTableNames } from '../sql/table-names.ts'
 
 const listsTables = /\b(sqlite_master|sqlite_schema|(pragma_)?table_list)\b/i
 

@@ -1,6 +1,8 @@
 /** The session that all ORM adapters use to begin transactions and to run single statements. */
 import type { OperationSettings } from 'kontiki'
-import { type CallClock, paceMethods, warnOnce } from 'kontiki/internal/library'
+import type { CallClock } from 'kontiki/internal/api/calls/index.js'
+import { paceMethods } from 'kontiki/internal/api/runtime/index.js'
+import { warnOnce } from 'kontiki/internal/api/settings/index.js'
 import { type Database, outerWritesOf, writeInSteps } from '../client/database.ts'
 import type { OuterWrites } from '../client/outer-writes.ts'
 import { type BatchStatement, clockOf } from '../client/statements.ts'
@@ -11,18 +13,13 @@ import {
   unawaitedOf,
 } from '../client/transaction.ts'
 import type { TransactionSettings } from '../client/transaction-settings.ts'
-import { kindOf, refusal, SqlError } from '../engine/errors.ts'
-import {
-  foreignKeysOff,
-  foreignKeysOn,
-  parseForeignKeys,
-  readsForeignKeys,
-} from '../engine/pragma.ts'
-import { isRead, tokensOf } from '../engine/sql-text.ts'
 import { parseSavepoint } from '../engine/transaction-commands.ts'
 import type { Params, Table } from '../engine/values.ts'
 import { OrmKeys } from '../foreign-keys/orm-keys.ts'
 import type { StreamKeys } from '../foreign-keys/stream-keys.ts'
+import { kindOf, refusal, SqlError } from '../sql/errors.ts'
+import { foreignKeysOff, foreignKeysOn, parseForeignKeys, readsForeignKeys } from '../sql/pragma.ts'
+import { isRead, tokensOf } from '../sql/sql-text.ts'
 import { partsOfBatch } from './batch-parts.ts'
 
 /** A long timeout for a migrator's first statements, which may wait for another's migration. */

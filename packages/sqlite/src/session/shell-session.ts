@@ -5,9 +5,9 @@ import { literalBinder, withLiteralsBound } from '../client/literal-inserts.ts'
 import { isTooLargeToSend } from '../client/route.ts'
 import { type OpenTransaction, runScript } from '../client/transaction.ts'
 import { callsChanges, needsEarlierInsert } from '../engine/counters.ts'
-import { refusal, SqlError } from '../engine/errors.ts'
-import { parseForeignKeys } from '../engine/pragma.ts'
 import type { Params, Table } from '../engine/values.ts'
+import { refusal, SqlError } from '../sql/errors.ts'
+import { parseForeignKeys } from '../sql/pragma.ts'
 import {
   alreadyOpenError,
   noResult,

@@ -1,7 +1,8 @@
 /** The pragmas that only tune SQLite. Programs send them at startup, so adapters ignore them. */
-import { parsePragma, withSingleEquals } from '../engine/pragma.ts'
-import { fixedSettings, maintenancePragmas } from '../engine/pragma-settings.ts'
+
 import type { Table } from '../engine/values.ts'
+import { parsePragma, withSingleEquals } from '../sql/pragma.ts'
+import { fixedSettings, maintenancePragmas } from '../sql/pragma-settings.ts'
 import { noResult } from './session.ts'
 
 /** Whether a statement whose result nobody reads can be left out. */

@@ -1,7 +1,8 @@
 /** A list of statements, the ways to run it on Kontiki, and its outcome. */
-import { SqlError } from '../../src/engine/errors.ts'
+
 import type { Procedures, Transaction } from '../../src/engine/procedures.ts'
 import type { Database, Table } from '../../src/index.ts'
+import { SqlError } from '../../src/sql/errors.ts'
 import type { RandomStatement } from './random-sql.ts'
 
 export type Kind = 'statement' | 'batch' | 'procedure' | 'migration' | 'transaction' | 'rollback'

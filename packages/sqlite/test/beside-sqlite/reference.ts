@@ -3,7 +3,7 @@ import type { Random } from 'kontiki/internal/base/random.js'
 import { onTestFinished } from 'vitest'
 import { needsEarlierInsert } from '../../src/engine/counters.ts'
 import { type Driver, openDriver } from '../../src/engine/driver.ts'
-import { deterministicError } from '../../src/engine/errors.ts'
+import { deterministicError } from '../../src/sql/errors.ts'
 import { isInteractive, type Kind, type Outcome, type Program, resultOf } from './programs.ts'
 import { isRowChange, type RandomSql, type RandomStatement } from './random-sql.ts'
 

@@ -1,6 +1,7 @@
 /** `ready` reports that the leader refuses to send its member a copy of the database. */
 import type { DiskCalls, DiskMember } from 'kontiki'
-import { Deadline, readySteps } from 'kontiki/internal/library'
+import { Deadline } from 'kontiki/internal/api/calls/index.js'
+import { readySteps } from 'kontiki/internal/api/runtime/index.js'
 import { expect, test, vi } from 'vitest'
 import { collectWarnings } from '../../../../test/harness/warnings.ts'
 import { Database } from '../../src/client/database.ts'

@@ -1,7 +1,7 @@
 /** On how many members the slow query of a client runs, in simulated time. */
 import { openCluster } from '@kontiki/testing'
 import type { ServerStatus } from 'kontiki'
-import { sleep } from 'kontiki/internal/library'
+import { sleep } from 'kontiki/internal/api/calls/index.js'
 import { beforeEach, expect, test, vi } from 'vitest'
 import { DatabaseFile } from '../../src/member/database-file.ts'
 import { requireDriver, untilTestEnds } from '../transactions/simulated.ts'

@@ -10,8 +10,8 @@ import { Engine, internalTablesSql } from '../../src/engine/engine.ts'
 import { realEngineRuntime } from '../../src/engine/engine-runtime.ts'
 import { databaseFeatures } from '../../src/engine/features.ts'
 import { isRequest } from '../../src/engine/requests.ts'
-import { statementsOf } from '../../src/engine/sql-text.ts'
 import { decodeResponse, encode } from '../../src/engine/values.ts'
+import { statementsOf } from '../../src/sql/sql-text.ts'
 import { Copy, newFolder } from '../copy.ts'
 
 beforeAll(async () => void (await provideDriver()), 900_000)

@@ -1,9 +1,9 @@
 /** The instances of a service in simulated time. Each embeds a member, 2 ms from the others. */
 import { defineMachine, jsonCodec } from 'kontiki'
 import { Random } from 'kontiki/internal/base/random.js'
-import type { GivenSnapshotOptions } from 'kontiki/internal/replica'
-import { firstQuotaBytes, type StoreMachine } from 'kontiki/internal/store'
-import { Store, type WithMachines } from 'kontiki/internal/store-api'
+import type { GivenSnapshotOptions } from 'kontiki/internal/consensus/replica/index.js'
+import { firstQuotaBytes, type StoreMachine } from 'kontiki/internal/store/machine/index.js'
+import { Store, type WithMachines } from 'kontiki/internal/store/open-store/index.js'
 import { onTestFinished } from 'vitest'
 import { Cluster } from '../../../testing/src/cluster.ts'
 import type { RunningHost, TestCluster } from '../../../testing/src/sim/index.ts'

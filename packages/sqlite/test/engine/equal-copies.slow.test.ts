@@ -5,9 +5,9 @@ import { beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
 import { waitFor } from '../../../../test/harness/waiting.ts'
 import { checkVersion, openDriver } from '../../src/engine/driver.ts'
-import { deterministicError } from '../../src/engine/errors.ts'
 import { revision2 } from '../../src/engine/features.ts'
 import { HelperPool } from '../../src/member/helper-pool.ts'
+import { deterministicError } from '../../src/sql/errors.ts'
 import { Copy, newFolder } from '../copy.ts'
 
 beforeAll(async () => void (await provideDriver()), 900_000)

@@ -1,9 +1,9 @@
 /** The scanner finds the tokens with which earlier releases have applied their log entries. */
 import { Random } from 'kontiki/internal/base/random.js'
 import { expect, test } from 'vitest'
-import { outlineOf } from '../../src/engine/outline.ts'
-import { isRead, type Token, tokensOf } from '../../src/engine/sql-text.ts'
-import { tablesIn } from '../../src/engine/table-names.ts'
+import { outlineOf } from '../../src/sql/outline.ts'
+import { isRead, type Token, tokensOf } from '../../src/sql/sql-text.ts'
+import { tablesIn } from '../../src/sql/table-names.ts'
 
 const patternOfRelease8 = new RegExp(
   `${/[ \t\n\f\r\ufeff]+|--[^\n]*|\/\*[\s\S]*?(?:\*\/|$)/.source}|(${[

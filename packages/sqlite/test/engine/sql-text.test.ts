@@ -1,6 +1,6 @@
 /** What is read from the text of SQL. These tests need no driver. */
 import { expect, test } from 'vitest'
-import { parse, splitScript, statementsOf } from '../../src/engine/sql-text.ts'
+import { parse, splitScript, statementsOf } from '../../src/sql/sql-text.ts'
 
 test('a script is split at semicolons outside of strings, comments and triggers', () => {
   const trigger = 'CREATE TRIGGER t AFTER INSERT ON a BEGIN SELECT CASE 1 WHEN 1 THEN 2 END; END'

@@ -2,8 +2,8 @@
 import { beforeAll, expect, test } from 'vitest'
 import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
 import { revision2 } from '../../src/engine/features.ts'
-import { typedResultMark } from '../../src/engine/sql-text.ts'
 import type { Transaction } from '../../src/index.ts'
+import { typedResultMark } from '../../src/sql/sql-text.ts'
 import { Copy } from '../copy.ts'
 
 beforeAll(async () => void (await provideDriver()), 900_000)

@@ -2,8 +2,8 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { decodeCommand } from '../../src/engine/commands.ts'
-import { SqlError } from '../../src/engine/errors.ts'
 import { decode, encode } from '../../src/engine/values.ts'
+import { SqlError } from '../../src/sql/errors.ts'
 
 test('values come back as they were', () => {
   const bytes = fc.uint8Array().map((one) => Buffer.from(one))

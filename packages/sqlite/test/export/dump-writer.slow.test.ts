@@ -6,8 +6,8 @@ import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
 import { contentOf, sampleSql } from '../../../../test/harness/sqlite-sample.ts'
 import { isSqlite3Statement } from '../../src/dump/dump-statements.ts'
 import { openDriver } from '../../src/engine/driver.ts'
-import { statementsOf } from '../../src/engine/sql-text.ts'
 import { dumpOf, terminated } from '../../src/export/index.ts'
+import { statementsOf } from '../../src/sql/sql-text.ts'
 import { newFolder } from '../copy.ts'
 
 beforeAll(async () => void (await provideDriver()), 900_000)

@@ -1,8 +1,8 @@
 /** Whose statements a `PRAGMA foreign_keys` reaches, and when a statement may leave orphans. */
 import { beforeEach, describe, expect, test } from 'vitest'
 import { collectWarnings } from '../../../../test/harness/warnings.ts'
-import { foreignKeysOff as off, foreignKeysOn as on } from '../../src/engine/pragma.ts'
 import { libsqlHandler } from '../../src/libsql.ts'
+import { foreignKeysOff as off, foreignKeysOn as on } from '../../src/sql/pragma.ts'
 import { close, execute, post, RawStream } from '../hrana/hrana.ts'
 import { requireDriver } from '../transactions/simulated.ts'
 import { addEve, open, remedy, removeBob, replaceBob, users } from './family.ts'

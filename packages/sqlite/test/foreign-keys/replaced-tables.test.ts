@@ -2,9 +2,9 @@
 import { beforeEach, describe, expect, test } from 'vitest'
 import type { Recorded } from '../../src/engine/commands.ts'
 import { revision6 } from '../../src/engine/features.ts'
-import { foreignKeysOff as off, foreignKeysOn as on } from '../../src/engine/pragma.ts'
 import { presumedRebuildSql } from '../../src/engine/replaced-tables.ts'
 import { digestOutcome } from '../../src/engine/transaction-commands.ts'
+import { foreignKeysOff as off, foreignKeysOn as on } from '../../src/sql/pragma.ts'
 import { requireDriver, SimulatedCopy } from '../transactions/simulated.ts'
 import { addEve, family, open, remedy, removeBob, users } from './family.ts'
 

@@ -1,7 +1,7 @@
 /** The corners of the rule for `PRAGMA foreign_keys` that the generated sequences do not reach. */
 import { beforeEach, describe, expect, test } from 'vitest'
-import { foreignKeysOff as off, foreignKeysOn as on } from '../../src/engine/pragma.ts'
 import { libsqlHandler } from '../../src/libsql.ts'
+import { foreignKeysOff as off, foreignKeysOn as on } from '../../src/sql/pragma.ts'
 import { close, execute, RawStream } from '../hrana/hrana.ts'
 import { requireDriver } from '../transactions/simulated.ts'
 import { addEve, family, open, remedy, removeBob, replaceBob, users } from './family.ts'

@@ -1,7 +1,7 @@
 /** Which statements count as a threat to child rows while SQLite does not enforce the keys. */
 import { beforeEach, expect, test } from 'vitest'
-import { foreignKeysOff as off, foreignKeysOn as on } from '../../src/engine/pragma.ts'
 import { findThreats } from '../../src/foreign-keys/schema.ts'
+import { foreignKeysOff as off, foreignKeysOn as on } from '../../src/sql/pragma.ts'
 import { requireDriver } from '../transactions/simulated.ts'
 import { open, remedy } from './family.ts'
 

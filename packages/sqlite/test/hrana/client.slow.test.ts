@@ -1,6 +1,6 @@
 /** `@libsql/client` gets the same results from the handler, and from its port, as from a file. */
 import { join } from 'node:path'
-import { freePorts, Program } from '@kontiki/testing/internal/process'
+import { freePorts, Program } from '@kontiki/testing/internal/process/index.js'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { blocksOf, linkedProject } from '../../../../test/documents/pages.ts'
 import { readText, root } from '../../../../test/tidy/tree.ts'

@@ -1,5 +1,5 @@
 /** The clients for Rust and Python describe each statement, which must not delay a quick one. */
-import type { DefinedRunner } from 'kontiki/internal/library'
+import type { DefinedRunner } from 'kontiki/internal/api/machines/index.js'
 import { beforeEach, expect, test, vi } from 'vitest'
 import { defineDatabase } from '../../src/index.ts'
 import { libsqlHandler } from '../../src/libsql.ts'

@@ -2,7 +2,7 @@
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
 import { clockOf } from '../../src/client/statements.ts'
-import { Scanner } from '../../src/engine/scanner.ts'
+import { Scanner } from '../../src/sql/scanner.ts'
 import { column, execute, start, transactionBatch } from './hrana.ts'
 
 beforeAll(async () => void (await provideDriver()), 900_000)

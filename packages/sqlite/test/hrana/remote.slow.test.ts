@@ -1,5 +1,5 @@
 /** A handler without a copy of the database, as in `kontiki sql --listen`. */
-import { freePorts } from '@kontiki/testing/internal/process'
+import { freePorts } from '@kontiki/testing/internal/process/index.js'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
 import { connectDatabase, openDatabase } from '../../src/index.ts'

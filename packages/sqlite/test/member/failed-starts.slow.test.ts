@@ -1,6 +1,6 @@
 /** A start that fails after its member has begun to run leaves no port and no lock behind. */
 import { defineDiskMachine, defineMachine, openServer, openStore } from 'kontiki'
-import { lockDirectory } from 'kontiki/internal/disk'
+import { lockDirectory } from 'kontiki/internal/cluster/disk/index.js'
 import { beforeAll, expect, test } from 'vitest'
 import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
 import { freePorts } from '../../../../test/harness/waiting.ts'

@@ -1,5 +1,5 @@
 /** Which helper runs a query, in simulated time. */
-import { onAbort, sleep } from 'kontiki/internal/library'
+import { onAbort, sleep } from 'kontiki/internal/api/calls/index.js'
 import { expect, test, vi } from 'vitest'
 import { type Helper, HelperPool } from '../../src/member/helper-pool.ts'
 import { SimulatedClock } from '../clock.ts'

@@ -1,5 +1,5 @@
 /** More slow queries and writes than a member can run, in simulated time. */
-import { onAbort, sleep } from 'kontiki/internal/library'
+import { onAbort, sleep } from 'kontiki/internal/api/calls/index.js'
 import { beforeAll, describe, expect, test } from 'vitest'
 import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
 import { runTrial, startDeadline } from '../../src/client/route.ts'

@@ -1,7 +1,7 @@
 /** A CPU limit or a busy host pauses a process. Its statements must not look slow for that. */
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { freePorts, Program } from '@kontiki/testing/internal/process'
+import { freePorts, Program } from '@kontiki/testing/internal/process/index.js'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
 import { newFolder } from '../copy.ts'

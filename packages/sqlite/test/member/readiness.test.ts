@@ -1,5 +1,6 @@
 /** A store's `ready` gives the database of a restarted member time to catch up. */
-import { Deadline, readySteps } from 'kontiki/internal/library'
+import { Deadline } from 'kontiki/internal/api/calls/index.js'
+import { readySteps } from 'kontiki/internal/api/runtime/index.js'
 import { expect, test } from 'vitest'
 import { Database } from '../../src/client/database.ts'
 import type { Route } from '../../src/client/route.ts'

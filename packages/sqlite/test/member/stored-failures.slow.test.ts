@@ -4,8 +4,8 @@ import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
 import type { Command } from '../../src/engine/commands.ts'
 import { Engine, reportsMax } from '../../src/engine/engine.ts'
 import { realEngineRuntime } from '../../src/engine/engine-runtime.ts'
-import { possiblyLocalError } from '../../src/engine/errors.ts'
 import { encode, encodeError } from '../../src/engine/values.ts'
+import { possiblyLocalError } from '../../src/sql/errors.ts'
 import { Copy, newFolder } from '../copy.ts'
 
 beforeAll(async () => void (await provideDriver()), 900_000)

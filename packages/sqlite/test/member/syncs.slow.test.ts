@@ -6,7 +6,7 @@
 import { existsSync, readdirSync, realpathSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
-import { Program } from '@kontiki/testing/internal/process'
+import { Program } from '@kontiki/testing/internal/process/index.js'
 import { openAdmin } from 'kontiki'
 import { beforeAll, beforeEach, expect, onTestFinished, test } from 'vitest'
 import { provideDriver } from '../../../../scripts/sqlite/driver.ts'

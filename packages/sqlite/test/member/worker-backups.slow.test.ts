@@ -2,7 +2,7 @@
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { openStore } from 'kontiki'
-import { RemoteServer } from 'kontiki/internal/library'
+import { RemoteServer } from 'kontiki/internal/api/sharing/index.js'
 import { beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
 import { openDriver } from '../../src/engine/driver.ts'

@@ -2,12 +2,12 @@
 import { once } from 'node:events'
 import { join } from 'node:path'
 import type { Readable } from 'node:stream'
-import { type Ended, freePorts, Program } from '@kontiki/testing/internal/process'
+import { type Ended, freePorts, Program } from '@kontiki/testing/internal/process/index.js'
 import { beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
 import { loadLeadingDump } from '../../src/dump/dump.ts'
-import { SqlError } from '../../src/engine/errors.ts'
 import { openDatabase } from '../../src/index.ts'
+import { SqlError } from '../../src/sql/errors.ts'
 import { newFolder } from '../copy.ts'
 
 beforeAll(async () => void (await provideDriver()), 900_000)

@@ -1,8 +1,8 @@
 /** The answers of the adapters and of libSQL's protocol to pragmas that only tune SQLite. */
 import { beforeEach, expect, test } from 'vitest'
 import { openDriver } from '../../src/engine/driver.ts'
-import { fixedSettings } from '../../src/engine/pragma-settings.ts'
 import { answerTuning } from '../../src/session/tuning.ts'
+import { fixedSettings } from '../../src/sql/pragma-settings.ts'
 import { newFolder } from '../copy.ts'
 import { requireDriver, SimulatedCopy } from '../transactions/simulated.ts'
 

@@ -1,6 +1,6 @@
 /** Databases in simulated time, whose helpers need no processes. */
 import { openCluster } from '@kontiki/testing'
-import { type DefinedRunner, DiskMachine } from 'kontiki/internal/library'
+import { type DefinedRunner, DiskMachine } from 'kontiki/internal/api/machines/index.js'
 import { type MockInstance, onTestFinished, type TestContext, vi } from 'vitest'
 import { Database } from '../../src/client/database.ts'
 import type { Route } from '../../src/client/route.ts'

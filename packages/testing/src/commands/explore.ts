@@ -4,7 +4,7 @@ import { systemReason } from '@kontiki/server/internal/cli/errors.js'
 import { Command, InvalidArgumentError, Option } from 'commander'
 import { counted } from 'kontiki/internal/base/counted.js'
 import { printable } from 'kontiki/internal/base/printable.js'
-import { readTextFile } from 'kontiki/internal/disk'
+import { readTextFile } from 'kontiki/internal/cluster/disk/index.js'
 import {
   defaultScope,
   definitionOf,

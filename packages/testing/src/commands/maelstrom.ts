@@ -13,7 +13,7 @@ import {
   defaultRange,
   encodeStoreRequest,
   StoreMachine,
-} from 'kontiki/internal/store'
+} from 'kontiki/internal/store/machine/index.js'
 import {
   bytesCodecs,
   type KontikiError,

@@ -6,7 +6,7 @@ import { writeFileSync } from 'node:fs'
 import { systemReason } from '@kontiki/server/internal/cli/errors.js'
 import { outputWidth, type Paint, paintFor, wrapped } from '@kontiki/server/internal/cli/output.js'
 import { Command } from 'commander'
-import { readTextFile } from 'kontiki/internal/disk'
+import { readTextFile } from 'kontiki/internal/cluster/disk/index.js'
 import { type Block, parseScenario, runScenario, type Scenario } from '../sim/index.ts'
 
 export function scenarioCommand(): Command {

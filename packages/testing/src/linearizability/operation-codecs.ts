@@ -9,7 +9,7 @@ import {
   decodeStoreResult,
   encodeStoreRequest,
   encodeStoreResult,
-} from 'kontiki/internal/store'
+} from 'kontiki/internal/store/machine/index.js'
 import type { CommandLogInput, CommandLogOutput } from './command-log-model.ts'
 import { type Fields, quoted } from './line-formats.ts'
 import type {

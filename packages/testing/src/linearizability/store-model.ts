@@ -10,7 +10,7 @@
 
 import { bytesEqual, compareBytes, latin1Decode, noBytes } from 'kontiki/internal/base/bytes.js'
 import { isBytes } from 'kontiki/internal/base/realms.js'
-import type { Term } from 'kontiki/internal/raft'
+import type { Term } from 'kontiki/internal/consensus/raft/index.js'
 import {
   type ChangesRequest,
   type Condition,
@@ -26,7 +26,7 @@ import {
   type StoreQuery,
   type StoreResult,
   type TransactionRequest,
-} from 'kontiki/internal/store'
+} from 'kontiki/internal/store/machine/index.js'
 import type { RecordedOperation } from './history.ts'
 import type { Model } from './model.ts'
 import { noAnswer } from './register-models.ts'

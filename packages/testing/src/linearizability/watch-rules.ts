@@ -4,7 +4,7 @@
  * After a progress message for a revision, it reports only later revisions.
  */
 import { bytesEqual, compareBytes } from 'kontiki/internal/base/bytes.js'
-import type { Change, KeyValue, WatchRequest } from 'kontiki/internal/store'
+import type { Change, KeyValue, WatchRequest } from 'kontiki/internal/store/machine/index.js'
 import { emptyStore, isInRange, requestText, type StoreState } from './store-model.ts'
 
 /** The store after each revision. */

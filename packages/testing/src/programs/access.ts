@@ -2,10 +2,13 @@
  * Tests access control. A member creates the users, and then the other programs log in. Clients
  * without a permission for a key must never read or write it, whatever state their server is in.
  */
-import type { ClientCore } from 'kontiki/internal/client'
-import { jsonCodec } from 'kontiki/internal/state-machine'
-import { type AccessChange, everyKey } from 'kontiki/internal/store'
-import { bytesOf, newSecret, Store, type StoreConnection } from 'kontiki/internal/store-api'
+import type { ClientCore } from 'kontiki/internal/consensus/client/index.js'
+import { jsonCodec } from 'kontiki/internal/consensus/state-machine/index.js'
+import { newSecret } from 'kontiki/internal/store/access/index.js'
+import type { StoreConnection } from 'kontiki/internal/store/connection/index.js'
+import { type AccessChange, everyKey } from 'kontiki/internal/store/machine/index.js'
+import { Store } from 'kontiki/internal/store/open-store/index.js'
+import { bytesOf } from 'kontiki/internal/store/protocol/index.js'
 import type { Workload } from '../sim/index.ts'
 import type { SimulatedMember } from '../simulated-member.ts'
 import type { Members } from './members.ts'

@@ -3,9 +3,9 @@
  * version is rolled back or corrected. No member may stop, and no acknowledged order may be lost.
  */
 
+import { defineMachine } from 'kontiki/internal/api/machines/index.js'
+import { KontikiError } from 'kontiki/internal/base/errors.js'
 import { Random } from 'kontiki/internal/base/random.js'
-import { KontikiError } from 'kontiki/internal/client'
-import { defineMachine } from 'kontiki/internal/library'
 import { ClusterError } from '../cluster-types.ts'
 import { openCluster } from '../open-cluster.ts'
 import { defineChecks } from '../sim/index.ts'

@@ -9,9 +9,9 @@ import {
   type InteractiveTransaction,
   type Transaction,
 } from '@kontiki/sqlite'
-import type { DiskMachine } from 'kontiki/internal/library'
-import { isDamage } from 'kontiki/internal/state-machine'
-import { requestBytesMax } from 'kontiki/internal/store-api'
+import type { DiskMachine } from 'kontiki/internal/api/machines/index.js'
+import { isDamage } from 'kontiki/internal/consensus/state-machine/index.js'
+import { requestBytesMax } from 'kontiki/internal/store/protocol/index.js'
 import type { Script, Workload } from '../sim/index.ts'
 import { tolerate } from './outages.ts'
 import type { Stage } from './stage.ts'

@@ -1,7 +1,7 @@
 /** Manages the SQLite files of each simulated server: opens them, and injects damage. */
 import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { basename } from 'node:path'
-import { runnerOf } from 'kontiki/internal/state-machine'
+import { runnerOf } from 'kontiki/internal/consensus/state-machine/index.js'
 import {
   type ClusterProcess,
   type CrashKind,

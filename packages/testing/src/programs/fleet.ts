@@ -2,7 +2,7 @@
  * Starts the programs of a run, and causes their faults. Each server runs a program with a member,
  * and two more programs connect to the servers. A program that ends is started again.
  */
-import type { Milliseconds } from 'kontiki/internal/raft'
+import type { Milliseconds } from 'kontiki/internal/consensus/raft/index.js'
 import type { Broken, Script, Workload, WorldServer } from '../sim/index.ts'
 import type { Members } from './members.ts'
 import { type Checks, electionName, lockName, Program } from './program.ts'

@@ -4,12 +4,19 @@
  */
 
 import type { Steps } from 'kontiki/internal/base/steps.js'
-import { MigratingStore } from 'kontiki/internal/key-value'
-import type { Milliseconds } from 'kontiki/internal/raft'
-import type { ApplyContext } from 'kontiki/internal/state-machine'
-import type { ListedResult, Principal, StoreQuery } from 'kontiki/internal/store'
-import { defaultWatch, everyKey, type KeyValue, type StoreMachine } from 'kontiki/internal/store'
-import { textOf } from 'kontiki/internal/store-api'
+import type { Milliseconds } from 'kontiki/internal/consensus/raft/index.js'
+import type { ApplyContext } from 'kontiki/internal/consensus/state-machine/index.js'
+import {
+  defaultWatch,
+  everyKey,
+  type KeyValue,
+  type ListedResult,
+  MigratingStore,
+  type Principal,
+  type StoreMachine,
+  type StoreQuery,
+} from 'kontiki/internal/store/machine/index.js'
+import { textOf } from 'kontiki/internal/store/protocol/index.js'
 import type { HostWorld } from '../sim/index.ts'
 
 export interface RecordedChange {

@@ -9,8 +9,8 @@
  * - A paused program learns when it resumes, by the same deadlines.
  */
 
-import type { Milliseconds } from 'kontiki/internal/raft'
-import type { LockHandle } from 'kontiki/internal/store-api'
+import type { Milliseconds } from 'kontiki/internal/consensus/raft/index.js'
+import type { LockHandle } from 'kontiki/internal/store/locks/index.js'
 import type { ProcessRuntime } from '../simulated-program.ts'
 import type { KeyLifetime } from './history.ts'
 import { handOverMs, type Stage } from './stage.ts'

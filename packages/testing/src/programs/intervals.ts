@@ -4,9 +4,14 @@
  * program that ran the next one was already waiting for it, or if no fault or long run interfered.
  */
 
-import type { Milliseconds } from 'kontiki/internal/raft'
-import { decodeStoreCommand, decodeTransactions, splitPrincipal } from 'kontiki/internal/store'
-import { MissedRunsError, type Slot, textOf } from 'kontiki/internal/store-api'
+import type { Milliseconds } from 'kontiki/internal/consensus/raft/index.js'
+import {
+  decodeStoreCommand,
+  decodeTransactions,
+  splitPrincipal,
+} from 'kontiki/internal/store/machine/index.js'
+import { textOf } from 'kontiki/internal/store/protocol/index.js'
+import { MissedRunsError, type Slot } from 'kontiki/internal/store/tasks/index.js'
 import type { ProcessRuntime } from '../simulated-program.ts'
 import type { Holders } from './holders.ts'
 import { isOwnFailure } from './outages.ts'

@@ -3,8 +3,9 @@
  * number to `orderKey`, and each attempt writes the number and its token under `attemptKeyPrefix`.
  * The history then shows whether these writes were committed together with the queue's own keys.
  */
-import type { Milliseconds } from 'kontiki/internal/raft'
-import { type JobRun, QueueKeys, textOf } from 'kontiki/internal/store-api'
+import type { Milliseconds } from 'kontiki/internal/consensus/raft/index.js'
+import { textOf } from 'kontiki/internal/store/protocol/index.js'
+import { type JobRun, QueueKeys } from 'kontiki/internal/store/queues/index.js'
 import type { Stage } from './stage.ts'
 
 export const queueName = 'jobs'

@@ -1,6 +1,6 @@
 /** Checks counters, keys that expire, and `putIfAbsent` against the history. */
-import type { Milliseconds } from 'kontiki/internal/raft'
-import type { Store } from 'kontiki/internal/store-api'
+import type { Milliseconds } from 'kontiki/internal/consensus/raft/index.js'
+import type { Store } from 'kontiki/internal/store/open-store/index.js'
 import type { KeyLifetime, RecordedChange } from './history.ts'
 import type { Stage } from './stage.ts'
 

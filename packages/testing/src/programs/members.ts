@@ -1,8 +1,13 @@
 /** Runs the member of `openStore` on each server, with its `StoreGuard` and its state machines. */
 import type { Database } from '@kontiki/sqlite'
-import { type DiskMachine, defineMachine, type Machine } from 'kontiki/internal/library'
-import { decodeTransactionResults, firstQuotaBytes } from 'kontiki/internal/store'
-import { memberMachine, type OtherHasher, StoreRouter } from 'kontiki/internal/store-api'
+import {
+  type DiskMachine,
+  defineMachine,
+  type Machine,
+} from 'kontiki/internal/api/machines/index.js'
+import type { OtherHasher } from 'kontiki/internal/store/access/index.js'
+import { decodeTransactionResults, firstQuotaBytes } from 'kontiki/internal/store/machine/index.js'
+import { memberMachine, StoreRouter } from 'kontiki/internal/store/open-store/index.js'
 import type { CrashKind, GivenParts, RunningHost, Workload, WorldServer } from '../sim/index.ts'
 import { EmbeddedServer, SimulatedMember } from '../simulated-member.ts'
 import { bank } from './bank.ts'

@@ -1,6 +1,7 @@
 /** Programs publish and subscribe. Their results are compared with the store's recorded writes. */
-import { KontikiError } from 'kontiki/internal/client'
-import { type Channel, StoreError } from 'kontiki/internal/store-api'
+import { KontikiError } from 'kontiki/internal/base/errors.js'
+import type { Channel } from 'kontiki/internal/store/channels/index.js'
+import { StoreError } from 'kontiki/internal/store/protocol/index.js'
 import type { Stage } from './stage.ts'
 
 export const channelName = 'news'

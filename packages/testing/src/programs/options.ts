@@ -1,9 +1,11 @@
 /** The options of a simulation with user programs. They extend `HostOptions`. */
+
+import { ownClientOptions, replicaOptions } from 'kontiki/internal/api/calls/index.js'
 import type { Random } from 'kontiki/internal/base/random.js'
-import type { ClientOptions } from 'kontiki/internal/client'
-import { ownClientOptions, replicaOptions } from 'kontiki/internal/library'
-import type { Milliseconds } from 'kontiki/internal/raft'
-import { requestBytesMax, storeServerSettings } from 'kontiki/internal/store-api'
+import type { ClientOptions } from 'kontiki/internal/consensus/client/index.js'
+import type { Milliseconds } from 'kontiki/internal/consensus/raft/index.js'
+import { storeServerSettings } from 'kontiki/internal/store/open-store/index.js'
+import { requestBytesMax } from 'kontiki/internal/store/protocol/index.js'
 import { drawHostOptions, type HostOptions, type Overrides } from '../sim/index.ts'
 
 const activityNames = [

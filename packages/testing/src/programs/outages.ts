@@ -1,5 +1,5 @@
 /** Decides whether the record of faults explains the error of a call. */
-import { KontikiError } from 'kontiki/internal/client'
+import { KontikiError } from 'kontiki/internal/base/errors.js'
 import { EmbeddedServer } from '../simulated-member.ts'
 import type { ProcessRuntime } from '../simulated-program.ts'
 import type { Stage } from './stage.ts'

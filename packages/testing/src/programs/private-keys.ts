@@ -3,8 +3,10 @@
  * in advance, whichever faults strike between the calls.
  */
 import { isDeepStrictEqual } from 'node:util'
-import { textCodec } from 'kontiki/internal/state-machine'
-import { LockBusyError, type Slot, type Store, taskKeys } from 'kontiki/internal/store-api'
+import { textCodec } from 'kontiki/internal/consensus/state-machine/index.js'
+import { LockBusyError } from 'kontiki/internal/store/connection/index.js'
+import type { Store } from 'kontiki/internal/store/open-store/index.js'
+import { type Slot, taskKeys } from 'kontiki/internal/store/tasks/index.js'
 import type { History } from './history.ts'
 import type { Stage } from './stage.ts'
 

@@ -1,17 +1,19 @@
 /** The programs of a run: what they do with their store, and what they report to the checkers. */
 
 import { openTickets } from '@kontiki/sqlite/internal'
-import type { KontikiError } from 'kontiki/internal/client'
-import type { Milliseconds } from 'kontiki/internal/raft'
-import { jsonCodec } from 'kontiki/internal/state-machine'
-import type {
-  LinkedConnection,
-  LockHandle,
-  RunningStore,
-  StoreConnection,
-  WithMachines,
-} from 'kontiki/internal/store-api'
-import { MemberStore, Store, StoreError } from 'kontiki/internal/store-api'
+import type { KontikiError } from 'kontiki/internal/base/errors.js'
+import type { Milliseconds } from 'kontiki/internal/consensus/raft/index.js'
+import { jsonCodec } from 'kontiki/internal/consensus/state-machine/index.js'
+import type { StoreConnection } from 'kontiki/internal/store/connection/index.js'
+import type { LockHandle } from 'kontiki/internal/store/locks/index.js'
+import {
+  type LinkedConnection,
+  MemberStore,
+  type RunningStore,
+  Store,
+  type WithMachines,
+} from 'kontiki/internal/store/open-store/index.js'
+import { StoreError } from 'kontiki/internal/store/protocol/index.js'
 import type { ProcessRuntime } from '../simulated-program.ts'
 import { Bank } from './bank.ts'
 import { Holders, ttlSeconds } from './holders.ts'

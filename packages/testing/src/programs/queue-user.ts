@@ -1,14 +1,14 @@
 /** What a program does with the job queue. It makes all calls that change it, and runs jobs. */
-import { onAbort } from 'kontiki/internal/library'
-import type { Milliseconds } from 'kontiki/internal/raft'
+import { onAbort } from 'kontiki/internal/api/calls/index.js'
+import type { Milliseconds } from 'kontiki/internal/consensus/raft/index.js'
+import type { Store } from 'kontiki/internal/store/open-store/index.js'
 import {
   type JobRun,
   type NewJob,
   PermanentError,
   type Queue,
   RetryLater,
-  type Store,
-} from 'kontiki/internal/store-api'
+} from 'kontiki/internal/store/queues/index.js'
 import { ttlSeconds } from './holders.ts'
 import {
   type AttemptRecord,

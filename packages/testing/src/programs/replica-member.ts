@@ -1,10 +1,11 @@
 /** A simulated member of `openReplica`. Its storage is slow, and fails in the middle of calls. */
+
+import * as portable from 'kontiki/internal/api/open-replica/index.js'
 import { concatBytes } from 'kontiki/internal/base/bytes.js'
-import * as portable from 'kontiki/internal/portable'
-import type { Recovered, SaveBatch } from 'kontiki/internal/ports'
-import type { RaftState } from 'kontiki/internal/raft'
-import { Replica } from 'kontiki/internal/replica'
-import { decodeDatagram } from 'kontiki/internal/wire'
+import type { Recovered, SaveBatch } from 'kontiki/internal/consensus/ports/index.js'
+import type { RaftState } from 'kontiki/internal/consensus/raft/index.js'
+import { Replica } from 'kontiki/internal/consensus/replica/index.js'
+import { decodeDatagram } from 'kontiki/internal/consensus/wire/index.js'
 import { ClusterProcess, faultNamed, ObservedStorage } from '../sim/index.ts'
 import type { ReplicaWorld } from './replica-world.ts'
 

@@ -2,12 +2,13 @@
  * A simulation of `openReplica`. Under calls and faults, an operator replaces members, some after
  * the loss of their storage, and recovers the cluster with `recoverReplica`.
  */
+
+import * as portable from 'kontiki/internal/api/open-replica/index.js'
 import { noBytes } from 'kontiki/internal/base/bytes.js'
+import { KontikiError } from 'kontiki/internal/base/errors.js'
 import { Random } from 'kontiki/internal/base/random.js'
-import { KontikiError } from 'kontiki/internal/client'
-import * as portable from 'kontiki/internal/portable'
-import type { Recovered } from 'kontiki/internal/ports'
-import { type Configuration, entry } from 'kontiki/internal/raft'
+import type { Recovered } from 'kontiki/internal/consensus/ports/index.js'
+import { type Configuration, entry } from 'kontiki/internal/consensus/raft/index.js'
 import * as sim from '../sim/index.ts'
 import { ReplicaMember } from './replica-member.ts'
 

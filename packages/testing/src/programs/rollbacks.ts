@@ -3,8 +3,9 @@
  * requests and restarts. The new features must work once all members have them, even if a member is
  * down.
  */
+
+import { defineMachine } from 'kontiki/internal/api/machines/index.js'
 import { Random } from 'kontiki/internal/base/random.js'
-import { defineMachine } from 'kontiki/internal/library'
 import { openCluster } from '../open-cluster.ts'
 import { defineChecks } from '../sim/index.ts'
 import { problemOf } from './bad-deploys.ts'

@@ -4,7 +4,7 @@
  * equal that of a reference that was never serialized.
  */
 import { isDeepStrictEqual } from 'node:util'
-import { defineMachine } from 'kontiki/internal/library'
+import { defineMachine } from 'kontiki/internal/api/machines/index.js'
 import { openCluster } from '../open-cluster.ts'
 import { problemOf } from './bad-deploys.ts'
 import type { Stage } from './stage.ts'

@@ -1,6 +1,6 @@
 /** The context that all workloads of a simulation with user programs share. */
 import type { Random } from 'kontiki/internal/base/random.js'
-import { type Milliseconds, serversOf } from 'kontiki/internal/raft'
+import { type Milliseconds, serversOf } from 'kontiki/internal/consensus/raft/index.js'
 import type { Broken, HostWorld, Marks, Script, WorldServer } from '../sim/index.ts'
 import { ClusterProcess } from '../sim/index.ts'
 import { SimulatedConnection, SimulatedProgram, untrackedWaits } from '../simulated-program.ts'

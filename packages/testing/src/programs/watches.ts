@@ -1,5 +1,5 @@
 /** Checks what `watch` and `observe` report about the keys with one prefix. */
-import type { StoreChange } from 'kontiki/internal/store-api'
+import type { StoreChange } from 'kontiki/internal/store/keys/index.js'
 import type { RecordedChange } from './history.ts'
 import type { Stage } from './stage.ts'
 

@@ -4,7 +4,7 @@
  * from a snapshot. Like the failover, this needs a fast cluster, and so is a run of its own.
  */
 import type { Random } from 'kontiki/internal/base/random.js'
-import type { Milliseconds } from 'kontiki/internal/raft'
+import type { Milliseconds } from 'kontiki/internal/consensus/raft/index.js'
 import { currentLeader } from './liveness.ts'
 import { drawFastCluster, runLoadPeak } from './load-peak.ts'
 import { productionOptions } from './swarm.ts'

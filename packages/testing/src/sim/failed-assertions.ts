@@ -1,6 +1,6 @@
 /** Makes a run fail for an assertion whose error the simulated code has caught or ignored. */
 import { type AssertionError, onFailedAssertion } from 'kontiki/internal/base/assert.js'
-import type { Milliseconds } from 'kontiki/internal/raft'
+import type { Milliseconds } from 'kontiki/internal/consensus/raft/index.js'
 import { type Failure, failureOf } from './world/failure.ts'
 
 interface Result {

@@ -7,7 +7,7 @@
  * fast disks. So this is a run of its own, and not a phase of the core's run.
  */
 import type { Random } from 'kontiki/internal/base/random.js'
-import type { Milliseconds, Term } from 'kontiki/internal/raft'
+import type { Milliseconds, Term } from 'kontiki/internal/consensus/raft/index.js'
 import { currentLeader } from './liveness.ts'
 import { drawFastCluster, messageDelayMaxMs, runLoadPeak } from './load-peak.ts'
 import { among } from './network/topology.ts'

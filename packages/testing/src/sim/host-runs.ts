@@ -1,9 +1,10 @@
 /** The kinds of simulations of whole servers (hosts): their options, faults and workloads. */
+
+import { replicaOptions } from 'kontiki/internal/api/calls/index.js'
 import { Random } from 'kontiki/internal/base/random.js'
-import { replicaOptions } from 'kontiki/internal/library'
-import type { RaftOptions } from 'kontiki/internal/raft'
-import type { GivenServiceOptions } from 'kontiki/internal/replica'
-import { storeServerSettings } from 'kontiki/internal/store-api'
+import type { RaftOptions } from 'kontiki/internal/consensus/raft/index.js'
+import type { GivenServiceOptions } from 'kontiki/internal/consensus/replica/index.js'
+import { storeServerSettings } from 'kontiki/internal/store/open-store/index.js'
 import { Platform } from './discovery/platform.ts'
 import { CopiedDirectories } from './discovery/platform-copies.ts'
 import { DnsAndAddressFaults } from './discovery/platform-names.ts'

@@ -5,7 +5,12 @@
  * leader, it must also stay leader.
  */
 import type { Random } from 'kontiki/internal/base/random.js'
-import { type Configuration, isJoint, isMember, type Milliseconds } from 'kontiki/internal/raft'
+import {
+  type Configuration,
+  isJoint,
+  isMember,
+  type Milliseconds,
+} from 'kontiki/internal/consensus/raft/index.js'
 import { among, bothWays, oneWay, splitOffServer } from './network/topology.ts'
 import type { Probe } from './world/clients.ts'
 import { drawHealedServers, formsQuorum } from './world/damage-policy.ts'

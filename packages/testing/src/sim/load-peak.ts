@@ -1,6 +1,6 @@
 /** A load peak, which lengthens the election timeouts, for the runs that measure a recovery. */
 import type { Random } from 'kontiki/internal/base/random.js'
-import type { Milliseconds } from 'kontiki/internal/raft'
+import type { Milliseconds } from 'kontiki/internal/consensus/raft/index.js'
 import { currentLeader } from './liveness.ts'
 import { faultless } from './network/messages.ts'
 import { drawOptions, productionOptions } from './swarm.ts'

@@ -4,9 +4,9 @@
  */
 import { crc32 } from 'kontiki/internal/base/crc32.js'
 import { Random } from 'kontiki/internal/base/random.js'
-import { snapshotAfter, withRevision } from 'kontiki/internal/member'
-import { encodeConfiguration, snapshot } from 'kontiki/internal/raft'
-import { openSegmentedLog } from 'kontiki/internal/storage'
+import { snapshotAfter, withRevision } from 'kontiki/internal/cluster/member/index.js'
+import { encodeConfiguration, snapshot } from 'kontiki/internal/consensus/raft/index.js'
+import { openSegmentedLog } from 'kontiki/internal/consensus/storage/index.js'
 import { DiskSession } from './disk/session.ts'
 import { drawOptions, type Overrides } from './swarm.ts'
 import type { TraceEvent } from './trace/trace.ts'

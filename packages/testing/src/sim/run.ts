@@ -4,7 +4,7 @@
  * (hosts/world.ts), or an old cluster (old-cluster.ts). A run depends only on the seed and the
  * overrides. This file also sums up many runs, and checks the clients' history.
  */
-import type { Milliseconds } from 'kontiki/internal/raft'
+import type { Milliseconds } from 'kontiki/internal/consensus/raft/index.js'
 import {
   type CommandLogInput,
   type CommandLogOutput,

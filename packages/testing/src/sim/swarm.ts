@@ -4,11 +4,15 @@
  * testing, Groce et al. 2012).
  */
 
+import { replicaOptions } from 'kontiki/internal/api/calls/index.js'
 import type { Random } from 'kontiki/internal/base/random.js'
-import { replicaOptions } from 'kontiki/internal/library'
-import { type Milliseconds, type RaftOptions, raftOptions } from 'kontiki/internal/raft'
-import type { SnapshotOptions } from 'kontiki/internal/replica'
-import { storeServerSettings } from 'kontiki/internal/store-api'
+import {
+  type Milliseconds,
+  type RaftOptions,
+  raftOptions,
+} from 'kontiki/internal/consensus/raft/index.js'
+import type { SnapshotOptions } from 'kontiki/internal/consensus/replica/index.js'
+import { storeServerSettings } from 'kontiki/internal/store/open-store/index.js'
 import type { DiskOptions } from './disk/disk.ts'
 import { coreFaultNames, faultNamed } from './faults/faults.ts'
 import type { NetworkOptions } from './network/messages.ts'

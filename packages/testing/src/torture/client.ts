@@ -6,8 +6,9 @@
 import { KontikiError, OptionError } from 'kontiki'
 import { utf8Encode } from 'kontiki/internal/base/bytes.js'
 import type { Random } from 'kontiki/internal/base/random.js'
-import { defaultRange, everyKey, type Operation } from 'kontiki/internal/store'
-import { putOf, StoreClient } from 'kontiki/internal/store-api'
+import { defaultRange, everyKey, type Operation } from 'kontiki/internal/store/machine/index.js'
+import { StoreClient } from 'kontiki/internal/store/open-store/index.js'
+import { putOf } from 'kontiki/internal/store/protocol/index.js'
 import { sleepUnlessAborted } from '../process/index.ts'
 import type { Recorder } from './recorder.ts'
 

@@ -4,7 +4,7 @@ import { numberOption, seedOption } from '@kontiki/server/internal/cli/arguments
 import { type Column, type Paint, tableLines } from '@kontiki/server/internal/cli/output.js'
 import { Command, InvalidArgumentError } from 'commander'
 import { counted } from 'kontiki/internal/base/counted.js'
-import { isWindows } from 'kontiki/internal/disk'
+import { isWindows } from 'kontiki/internal/cluster/disk/index.js'
 import { serversMax } from './cluster.ts'
 import { faultKinds, type TortureFaultKind } from './faults.ts'
 import { type FolderRun, runInFolder } from './folder-test.ts'

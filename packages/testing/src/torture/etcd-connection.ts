@@ -9,10 +9,15 @@ import {
   type Given,
   type Message,
   type MessageName,
-} from '@kontiki/server/internal/etcd'
+} from '@kontiki/server/internal/etcd/index.js'
 import { latin1Decode } from 'kontiki/internal/base/bytes.js'
 import type { Random } from 'kontiki/internal/base/random.js'
-import type { KeyRange, KeyValue, Operation, StoreResult } from 'kontiki/internal/store'
+import type {
+  KeyRange,
+  KeyValue,
+  Operation,
+  StoreResult,
+} from 'kontiki/internal/store/machine/index.js'
 
 /** A failed gRPC call. The message is the server's status text, or empty if there is none. */
 export class CallFailure extends Error {}

@@ -5,7 +5,11 @@
  * This needs no search, so it also works for the millions of operations of an hour.
  */
 import { bytesEqual, latin1Decode } from 'kontiki/internal/base/bytes.js'
-import { defaultWatch, encodeStoreResult, type StoreResult } from 'kontiki/internal/store'
+import {
+  defaultWatch,
+  encodeStoreResult,
+  type StoreResult,
+} from 'kontiki/internal/store/machine/index.js'
 import {
   byRevision,
   changesText,

@@ -3,7 +3,7 @@
  * compare-and-swap transactions. Informers list keys in pages, and then watch them.
  */
 
-import type { Message } from '@kontiki/server/internal/etcd'
+import type { Message } from '@kontiki/server/internal/etcd/index.js'
 import { concatBytes, utf8Encode } from 'kontiki/internal/base/bytes.js'
 import type { Random } from 'kontiki/internal/base/random.js'
 import {
@@ -15,8 +15,8 @@ import {
   type Operation,
   type RangeResult,
   type StoreResult,
-} from 'kontiki/internal/store'
-import { putOf } from 'kontiki/internal/store-api'
+} from 'kontiki/internal/store/machine/index.js'
+import { putOf } from 'kontiki/internal/store/protocol/index.js'
 import { sleepUnlessAborted } from '../process/index.ts'
 import type { ClientEnvironment } from './client.ts'
 import { CallFailure, EtcdConnection, entryOf, rangeFields } from './etcd-connection.ts'

@@ -6,7 +6,7 @@
 
 import { once } from 'node:events'
 import { connect, createServer, type Server, type Socket } from 'node:net'
-import { type ControlFrame, decodeControlFrame } from 'kontiki/internal/transport'
+import { type ControlFrame, decodeControlFrame } from 'kontiki/internal/cluster/transport/index.js'
 
 /** The side that opened a connection: the name of a server, or null for a client. */
 type Caller = string | null

@@ -2,9 +2,9 @@
 import { createWriteStream, type WriteStream } from 'node:fs'
 import { finished } from 'node:stream/promises'
 import { KontikiError } from 'kontiki'
-import type { KeyValue, Operation } from 'kontiki/internal/store'
-import type { StoreClient } from 'kontiki/internal/store-api'
-import { putOf } from 'kontiki/internal/store-api'
+import type { KeyValue, Operation } from 'kontiki/internal/store/machine/index.js'
+import type { StoreClient } from 'kontiki/internal/store/open-store/index.js'
+import { putOf } from 'kontiki/internal/store/protocol/index.js'
 import {
   type History,
   HistoryBuilder,

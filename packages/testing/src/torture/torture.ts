@@ -9,8 +9,9 @@ import { join } from 'node:path'
 import { reasonFor } from '@kontiki/server/internal/cli/errors.js'
 import type { ServerStatus } from 'kontiki'
 import { Random } from 'kontiki/internal/base/random.js'
-import { defaultRange, everyKey } from 'kontiki/internal/store'
-import { putOf, StoreClient } from 'kontiki/internal/store-api'
+import { defaultRange, everyKey } from 'kontiki/internal/store/machine/index.js'
+import { StoreClient } from 'kontiki/internal/store/open-store/index.js'
+import { putOf } from 'kontiki/internal/store/protocol/index.js'
 import {
   byRevision,
   check,

@@ -2,8 +2,13 @@
 
 import { StoreError } from 'kontiki'
 import { bytesEqual, utf8Encode } from 'kontiki/internal/base/bytes.js'
-import { everyKey, type KeyRange, type KeyValue, keysWithPrefix } from 'kontiki/internal/store'
-import { StoreClient } from 'kontiki/internal/store-api'
+import {
+  everyKey,
+  type KeyRange,
+  type KeyValue,
+  keysWithPrefix,
+} from 'kontiki/internal/store/machine/index.js'
+import { StoreClient } from 'kontiki/internal/store/open-store/index.js'
 import type { WatchCheck } from '../linearizability/index.ts'
 import { sleepUnlessAborted } from '../process/index.ts'
 

@@ -1,7 +1,11 @@
 /** Clusters in simulated time, as in a program's own tests. */
 
 import { bytesCodecs, KontikiError } from 'kontiki'
-import { decodeStoreResult, encodeStoreRequest, StoreMachine } from 'kontiki/internal/store'
+import {
+  decodeStoreResult,
+  encodeStoreRequest,
+  StoreMachine,
+} from 'kontiki/internal/store/machine/index.js'
 import { afterEach, describe, expect, test } from 'vitest'
 import { Counter, value } from '../../../../test/harness/machines.ts'
 import { OptionError, openCluster } from '../../src/index.ts'

@@ -1,5 +1,5 @@
 /** Breaks `store.lock` in each process that imports it, in the way that LOCK_DEFECT names. */
-import { Store } from 'kontiki/internal/store-api'
+import { Store } from 'kontiki/internal/store/open-store/index.js'
 
 const { lock } = Store.prototype
 

@@ -4,10 +4,10 @@
  */
 import { connect, createServer, type Server, type Socket } from 'node:net'
 import { Random } from 'kontiki/internal/base/random.js'
-import { noBoot } from 'kontiki/internal/ports'
+import { noBoot } from 'kontiki/internal/consensus/ports/index.js'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
-import { encodeHello } from '../../../kontiki/src/transport/handshake.ts'
+import { encodeHello } from '../../../kontiki/src/cluster/transport/handshake.ts'
 import type { TortureCluster } from '../../src/torture/cluster.ts'
 import { faultKinds, injectFaults, plannedFaults, type Victim } from '../../src/torture/faults.ts'
 import {

@@ -5,10 +5,10 @@
  */
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { parseArgs } from 'node:util'
-import { ClientService } from 'kontiki/internal/replica'
-import { StoreMachine } from 'kontiki/internal/store'
-import { openStoreMember } from 'kontiki/internal/store-api'
-import { Session } from '../../../kontiki/dist/state-machine/session-table.js'
+import { ClientService } from 'kontiki/internal/consensus/replica/index.js'
+import { StoreMachine } from 'kontiki/internal/store/machine/index.js'
+import { openStoreMember } from 'kontiki/internal/store/open-store/index.js'
+import { Session } from '../../../kontiki/dist/consensus/state-machine/session-table.js'
 
 const text = { type: 'string' }
 const { values } = parseArgs({
@@ -110,7 +110,7 @@ const member = await openStoreMember({
   segmentBytes: Number(values['segment-bytes'] ?? 1024 * 1024),
 })
 if (values['etcd-listen'] !== undefined) {
-  const { serveEtcd } = await import('@kontiki/server/internal/etcd')
+  const { serveEtcd } = await import('@kontiki/server/internal/etcd/index.js')
   const [host, port] = values['etcd-listen'].split(':')
   await serveEtcd(member, { clients: [{ host, port: Number(port) }], onError: () => {} })
 }

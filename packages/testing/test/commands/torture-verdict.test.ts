@@ -5,8 +5,13 @@
 
 import type { ServerStatus } from 'kontiki'
 import { utf8Encode } from 'kontiki/internal/base/bytes.js'
-import { defaultRange, everyKey, type KeyValue, type Operation } from 'kontiki/internal/store'
-import { putOf } from 'kontiki/internal/store-api'
+import {
+  defaultRange,
+  everyKey,
+  type KeyValue,
+  type Operation,
+} from 'kontiki/internal/store/machine/index.js'
+import { putOf } from 'kontiki/internal/store/protocol/index.js'
 import { describe, expect, test } from 'vitest'
 import { emptyStore, executeInModel, StoreHistory } from '../../src/linearizability/index.ts'
 import { checkChurnCoverage } from '../../src/torture/churn.ts'

@@ -1,6 +1,6 @@
 /** What the readers of recorded histories accept, and what they refuse, line by line. */
 import fc from 'fast-check'
-import { putOf } from 'kontiki/internal/store-api'
+import { putOf } from 'kontiki/internal/store/protocol/index.js'
 import { describe, expect, test } from 'vitest'
 import {
   casRegisterCodec,

@@ -19,7 +19,7 @@ import {
   type Watch,
   type Watches,
   type WatchRequest,
-} from 'kontiki/internal/store'
+} from 'kontiki/internal/store/machine/index.js'
 import { describe, expect, test } from 'vitest'
 import { command, keys, long, nearby, query } from '../../../../test/harness/arbitrary-requests.ts'
 import { put, remove } from '../../../../test/harness/store-requests.ts'

@@ -1,6 +1,6 @@
 /** Lines from text that arrives in pieces. */
 
-import { LineSplitter } from '@kontiki/testing/internal/process'
+import { LineSplitter } from '@kontiki/testing/internal/process/index.js'
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 

@@ -1,7 +1,7 @@
 /** The terminal with simulated streams: with pipes, and as a person sees it. */
 import { PassThrough } from 'node:stream'
 import { stripVTControlCharacters } from 'node:util'
-import { Terminal } from '@kontiki/testing/internal/process'
+import { Terminal } from '@kontiki/testing/internal/process/index.js'
 import { describe, expect, test } from 'vitest'
 import { waitFor } from '../../../../test/harness/waiting.ts'
 

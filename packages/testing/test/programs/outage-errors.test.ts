@@ -1,6 +1,7 @@
 /** A simulated program accepts the error of an outage only if the record of faults explains it. */
+
+import { KontikiError } from 'kontiki/internal/base/errors.js'
 import { Random } from 'kontiki/internal/base/random.js'
-import { KontikiError } from 'kontiki/internal/client'
 import { expect, test } from 'vitest'
 import { tolerate } from '../../src/programs/outages.ts'
 import { programOptions } from '../../src/programs/run.ts'

@@ -1,5 +1,5 @@
 /** The simulation of `openReplica`: what its runs reach, and that they find bugs. */
-import { Journal } from 'kontiki/internal/portable'
+import { Journal } from 'kontiki/internal/api/open-replica/index.js'
 import { afterEach, expect, test, vi } from 'vitest'
 import { runWithPrograms } from '../../src/programs/index.ts'
 import { Summary, tellStory } from '../../src/sim/index.ts'

@@ -1,7 +1,7 @@
 /** A seed shrinks the library's fixed limits, but only for its own run. */
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { expect, test } from 'vitest'
-import { blockBytes } from '../../../kontiki/src/storage/snapshot-files.ts'
+import { blockBytes } from '../../../kontiki/src/consensus/storage/snapshot-files.ts'
 import { withLimitsOfSeed } from '../../src/programs/limits.ts'
 import { drawLimits, type Overrides, runSeed, tellStory } from '../../src/sim/index.ts'
 

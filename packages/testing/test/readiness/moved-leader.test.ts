@@ -1,5 +1,5 @@
 /** A damaged member gets its data from a leader, which may have moved since it last answered. */
-import { StorageError } from 'kontiki/internal/storage'
+import { StorageError } from 'kontiki/internal/consensus/storage/index.js'
 import { expect, test } from 'vitest'
 import { pendingRepairOf } from '../../src/sim/hosts/damage-files.ts'
 import { type Pod, Pods } from './pods.ts'

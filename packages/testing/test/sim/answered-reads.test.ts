@@ -1,5 +1,5 @@
 /** A simulated leader answers reads while the disks of both followers hang. */
-import { clientQueryRequest, clientRequest } from 'kontiki/internal/wire'
+import { clientQueryRequest, clientRequest } from 'kontiki/internal/consensus/wire/index.js'
 import { expect, test } from 'vitest'
 import { drawOptions } from '../../src/sim/swarm.ts'
 import { World } from '../../src/sim/world/world.ts'

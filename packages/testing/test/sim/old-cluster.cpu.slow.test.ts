@@ -1,5 +1,5 @@
 /** The simulation of a cluster whose counters begin just below 2^31 or 2^32. */
-import { SessionMachine } from 'kontiki/internal/state-machine'
+import { SessionMachine } from 'kontiki/internal/consensus/state-machine/index.js'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { type Overrides, runSeed, tellStory } from '../../src/sim/index.ts'
 import { runOldCluster } from '../../src/sim/run.ts'

@@ -1,5 +1,5 @@
 /** Which timeouts of simulated programs an outage explains. */
-import { KontikiError } from 'kontiki/internal/client'
+import { KontikiError } from 'kontiki/internal/base/errors.js'
 import { expect, test } from 'vitest'
 import { tolerate } from '../../src/programs/outages.ts'
 import type { Stage } from '../../src/programs/stage.ts'

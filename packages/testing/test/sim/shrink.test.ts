@@ -3,7 +3,7 @@
  * invented one: that server 2 never leads.
  */
 
-import type { RaftState } from 'kontiki/internal/raft'
+import type { RaftState } from 'kontiki/internal/consensus/raft/index.js'
 import { describe, expect, test } from 'vitest'
 import { InvariantError } from '../../src/sim/index.ts'
 import { parseScenario, runScenario } from '../../src/sim/scenario/index.ts'

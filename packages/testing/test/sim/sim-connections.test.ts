@@ -1,7 +1,7 @@
 /** Simulated connections follow the rules of the port, and fail like those of TCP. */
 
 import { Random } from 'kontiki/internal/base/random.js'
-import type { Connection, Listener } from 'kontiki/internal/ports'
+import type { Connection, Listener } from 'kontiki/internal/consensus/ports/index.js'
 import { describe, expect, test } from 'vitest'
 import {
   type ConnectionOptions,

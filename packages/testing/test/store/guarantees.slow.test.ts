@@ -1,6 +1,7 @@
 /** What the guide promises of locks, leases and periodic tasks, in simulated time. */
 import { bytesCodec, type HeldLock, MissedRunsError, StoreError } from 'kontiki'
-import { ConnectionWatches, RemoteConnection } from 'kontiki/internal/store-api'
+import { RemoteConnection } from 'kontiki/internal/store/open-store/index.js'
+import { ConnectionWatches } from 'kontiki/internal/store/watches/index.js'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { collectWarnings } from '../../../../test/harness/warnings.ts'
 import { openCluster, type SimulatedStore, type StoreClusterSettings } from '../../src/index.ts'

@@ -1,8 +1,8 @@
 /** Counts the round trips of a member's calls, in simulated time, with a delay between members. */
-import { readBarrier } from 'kontiki/internal/replica'
-import { clientQueryRequest } from 'kontiki/internal/wire'
+import { readBarrier } from 'kontiki/internal/consensus/replica/index.js'
+import { clientQueryRequest } from 'kontiki/internal/consensus/wire/index.js'
 import { expect, test } from 'vitest'
-import { delayMs, openMembers } from '../distant-members.ts'
+import { delayMs, openMembers } from '../../../../test/harness/distant-members.ts'
 
 test.each(['leader', 'follower'] as const)(
   'each call takes one round trip at the %s',

@@ -1,7 +1,7 @@
 /** Calls that share a command, a lease or a key behave as if each were alone. */
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { KontikiError } from 'kontiki'
-import { StoreConnection } from 'kontiki/internal/store-api'
+import { StoreConnection } from 'kontiki/internal/store/connection/index.js'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { openCluster } from '../../src/index.ts'
 

@@ -1,9 +1,9 @@
 /** Concurrent transactions share a log entry, and each behaves as if it were alone. */
-import { transactionBatchesFeature } from 'kontiki/internal/store'
-import type { Store } from 'kontiki/internal/store-api'
+import { transactionBatchesFeature } from 'kontiki/internal/store/machine/index.js'
+import type { Store } from 'kontiki/internal/store/open-store/index.js'
 import { expect, onTestFinished, test } from 'vitest'
+import { delayMs, openMembers } from '../../../../test/harness/distant-members.ts'
 import { openCluster } from '../../src/index.ts'
-import { delayMs, openMembers } from '../distant-members.ts'
 
 const numbers = (length: number): number[] => Array.from({ length }, (_, at) => at)
 

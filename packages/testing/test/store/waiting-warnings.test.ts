@@ -1,7 +1,7 @@
 /** Calls that can wait without end emit a warning. */
 import { expect, onTestFinished, test, vi } from 'vitest'
+import { collectSimulatedWarnings, hang, jobsOf } from '../../../../test/harness/queues.ts'
 import { openCluster } from '../../src/index.ts'
-import { collectSimulatedWarnings, hang, jobsOf } from '../queues/queues.ts'
 
 function open() {
   const cluster = openCluster(1, { store: true, quotaBytes: 100_000, historyMs: 1000 })

@@ -3,7 +3,7 @@
  * programs read JSON by default, so `kv put theme dark` is a usual mistake.
  */
 import { StoreError } from 'kontiki'
-import { JsonError, jsonCodec } from 'kontiki/internal/state-machine'
+import { JsonError, jsonCodec } from 'kontiki/internal/consensus/state-machine/index.js'
 import { type OperationContext, printNotice } from './run.ts'
 
 const json = jsonCodec()

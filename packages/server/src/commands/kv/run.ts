@@ -5,8 +5,8 @@
  */
 import { Command, Option } from 'commander'
 import { bytesCodec, describeClientEvent, KontikiError, Store } from 'kontiki'
-import { quoted } from 'kontiki/internal/library'
-import { StoreClient } from 'kontiki/internal/store-api'
+import { quoted } from 'kontiki/internal/api/settings/index.js'
+import { StoreClient } from 'kontiki/internal/store/open-store/index.js'
 import {
   accessSettings,
   addressList,

@@ -5,7 +5,7 @@
 import type { Readable } from 'node:stream'
 import { utf8Decode } from 'kontiki/internal/base/bytes.js'
 import { printable } from 'kontiki/internal/base/printable.js'
-import { requestBytesMax } from 'kontiki/internal/store-api'
+import { requestBytesMax } from 'kontiki/internal/store/protocol/index.js'
 
 export type Encoding = 'text' | 'hex' | 'base64'
 

@@ -15,7 +15,7 @@ import {
   Status,
 } from '@kontiki/grpc'
 import { noBytes } from 'kontiki/internal/base/bytes.js'
-import { certifiedNameOf } from 'kontiki/internal/transport'
+import { certifiedNameOf } from 'kontiki/internal/cluster/transport/index.js'
 import { requestsFromJson, responseAsJson } from '../protocol/json.ts'
 import { type Fields, isMessageName, type MessageName } from '../protocol/messages.ts'
 import { isLarge } from '../protocol/responses.ts'

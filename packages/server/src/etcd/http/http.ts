@@ -1,6 +1,6 @@
 /** The HTTP paths of etcd for operators: version, health, probes for containers, and metrics. */
 import type { IncomingMessage, ServerResponse } from 'node:http'
-import { whyUnhealthy } from 'kontiki/internal/library'
+import { whyUnhealthy } from 'kontiki/internal/api/runtime/index.js'
 import { alarmsOf, kindOf } from '../services/alarms.ts'
 import type { EtcdBackend } from '../services/backend.ts'
 import { etcdErrorOf } from '../services/errors.ts'

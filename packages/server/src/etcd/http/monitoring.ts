@@ -6,10 +6,14 @@ import { once } from 'node:events'
 import { createServer } from 'node:http'
 import type { AddressInfo, Socket } from 'node:net'
 import type { ConnectionPlaces } from '@kontiki/grpc'
+import { credentialsOf, type TlsSetting } from 'kontiki/internal/api/settings/index.js'
 import type { HostAndPort } from 'kontiki/internal/base/server-address.js'
-import { credentialsOf, type TlsSetting } from 'kontiki/internal/library'
-import type { RunningStore } from 'kontiki/internal/store-api'
-import { assumedFilesMax, defaultTcpListenerOptions, SlotPool } from 'kontiki/internal/transport'
+import {
+  assumedFilesMax,
+  defaultTcpListenerOptions,
+  SlotPool,
+} from 'kontiki/internal/cluster/transport/index.js'
+import type { RunningStore } from 'kontiki/internal/store/open-store/index.js'
 import { EtcdBackend } from '../services/backend.ts'
 import { httpListener } from './http.ts'
 import { type CountedCalls, Metrics } from './metrics.ts'

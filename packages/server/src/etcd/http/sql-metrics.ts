@@ -1,6 +1,6 @@
 /** The metrics of the database of `--sql-listen`. */
 import type { ServerStatus, Telemetry } from 'kontiki'
-import type { RunningStore } from 'kontiki/internal/store-api'
+import type { RunningStore } from 'kontiki/internal/store/open-store/index.js'
 import { formatMetrics, Histogram, labelText, type MetricTable, type Sample } from './prometheus.ts'
 
 /** The histograms of each instrument of OpenTelemetry, by their labels. */

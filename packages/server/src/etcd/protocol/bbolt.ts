@@ -4,7 +4,7 @@
  * tree takes one or more pages: a header, an element for each key, then the keys and values.
  * Numbers are little-endian.
  */
-import { damaged, type ReadableFile } from 'kontiki/internal/library'
+import { damaged, type ReadableFile } from 'kontiki/internal/api/open-client/index.js'
 
 export interface BoltItem {
   readonly key: Buffer

@@ -8,8 +8,8 @@ import { type Answer, GrpcError, type MessageInParts, Status } from '@kontiki/gr
 import { ByteWriter } from 'kontiki/internal/base/byte-writer.js'
 import { isBytes } from 'kontiki/internal/base/realms.js'
 import { Pace, type Steps } from 'kontiki/internal/base/steps.js'
-import type { List } from 'kontiki/internal/store'
-import { varintLength } from 'kontiki/internal/wire'
+import { varintLength } from 'kontiki/internal/consensus/wire/index.js'
+import type { List } from 'kontiki/internal/store/machine/index.js'
 import {
   encode,
   type Field,

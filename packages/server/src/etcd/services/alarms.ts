@@ -7,7 +7,7 @@
  */
 import { Status } from '@kontiki/grpc'
 import { StoreError } from 'kontiki'
-import type { Operation, StoreCommand, StoreMachine } from 'kontiki/internal/store'
+import type { Operation, StoreCommand, StoreMachine } from 'kontiki/internal/store/machine/index.js'
 import { enums } from '../protocol/json.ts'
 import type { Message } from '../protocol/messages.ts'
 import type { EtcdBackend } from './backend.ts'

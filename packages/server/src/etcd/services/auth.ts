@@ -2,6 +2,7 @@
 import { type Method, Status } from '@kontiki/grpc'
 import { StoreError } from 'kontiki'
 import { noBytes } from 'kontiki/internal/base/bytes.js'
+import { newSecret } from 'kontiki/internal/store/access/index.js'
 import {
   type AccessChange,
   everyKey,
@@ -9,8 +10,7 @@ import {
   type Permission,
   permissionTypes,
   root,
-} from 'kontiki/internal/store'
-import { newSecret } from 'kontiki/internal/store-api'
+} from 'kontiki/internal/store/machine/index.js'
 import { encode, type Given, type Message, type MessageName } from '../protocol/messages.ts'
 import type { EtcdBackend, Methods } from './backend.ts'
 import { isBcrypt } from './bcrypt.ts'

@@ -17,11 +17,16 @@ import {
 import { type AdminSettings, KontikiError, type TlsSetting } from 'kontiki'
 import { ByteWriter } from 'kontiki/internal/base/byte-writer.js'
 import type { Steps } from 'kontiki/internal/base/steps.js'
-import { servesStaleReads } from 'kontiki/internal/replica'
-import { anonymous, clusterMember, defaultWatch, type StoreMachine } from 'kontiki/internal/store'
-import type { ByteServer, RunningStore } from 'kontiki/internal/store-api'
-import { certifiedUser, type StoreGuard } from 'kontiki/internal/store-api'
-import { putVarint, varintLength } from 'kontiki/internal/wire'
+import { servesStaleReads } from 'kontiki/internal/consensus/replica/index.js'
+import { putVarint, varintLength } from 'kontiki/internal/consensus/wire/index.js'
+import { certifiedUser, type StoreGuard } from 'kontiki/internal/store/access/index.js'
+import {
+  anonymous,
+  clusterMember,
+  defaultWatch,
+  type StoreMachine,
+} from 'kontiki/internal/store/machine/index.js'
+import type { ByteServer, RunningStore } from 'kontiki/internal/store/open-store/index.js'
 import { decode, encode, type Given, type Message, type MessageName } from '../protocol/messages.ts'
 import { responseOf } from '../protocol/responses.ts'
 import { etcdError, noLeader, notApplied, throwEtcdError, timedOut, tooLarge } from './errors.ts'

@@ -2,7 +2,7 @@
 import { on } from 'node:events'
 import { createRequire } from 'node:module'
 import { Worker } from 'node:worker_threads'
-import type { OtherHasher } from 'kontiki/internal/store-api'
+import type { OtherHasher } from 'kontiki/internal/store/access/index.js'
 
 /** The accepted costs. Each step doubles the time; the highest delays other logins by seconds. */
 export const bcryptCosts = { min: 4, max: 15 } as const

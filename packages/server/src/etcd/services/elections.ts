@@ -5,10 +5,10 @@
  */
 import { GrpcError, Status } from '@kontiki/grpc'
 import { StoreError } from 'kontiki'
+import { withAnySignal } from 'kontiki/internal/api/calls/index.js'
 import { noBytes } from 'kontiki/internal/base/bytes.js'
-import { withAnySignal } from 'kontiki/internal/library'
-import type { KeyRange, KeyValue, Operation } from 'kontiki/internal/store'
-import { exists, LockQueue, type Place } from 'kontiki/internal/store-api'
+import { exists, LockQueue, type Place } from 'kontiki/internal/store/locks/index.js'
+import type { KeyRange, KeyValue, Operation } from 'kontiki/internal/store/machine/index.js'
 import { encode, type Message } from '../protocol/messages.ts'
 import { checkAlarms } from './alarms.ts'
 import type { EtcdBackend, Methods } from './backend.ts'

@@ -1,7 +1,7 @@
 /** etcd's errors. Clients compare their texts, so these must not change. */
 import { GrpcError, Status } from '@kontiki/grpc'
 import { KontikiError, type KontikiErrorCode, StoreError } from 'kontiki'
-import type { StoreErrorCode } from 'kontiki/internal/store'
+import type { StoreErrorCode } from 'kontiki/internal/store/machine/index.js'
 
 /** Creates a gRPC error with etcd's text, which begins with `etcdserver: `. */
 export function etcdError(code: Status, text: string): GrpcError {

@@ -3,7 +3,7 @@
  * lease with the key's remaining time. Otherwise a restored session or token would never end.
  */
 import { latin1Decode } from 'kontiki/internal/base/bytes.js'
-import type { KeyValue, SnapshotHeader } from 'kontiki/internal/store'
+import type { KeyValue, SnapshotHeader } from 'kontiki/internal/store/machine/index.js'
 
 /** The first id to try for the added leases. Ids that are in use are skipped. */
 const firstLeaseId = 1n << 62n

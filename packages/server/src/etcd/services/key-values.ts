@@ -16,7 +16,7 @@ import {
   type RangeRequest,
   type SortTarget,
   type TransactionRequest,
-} from 'kontiki/internal/store'
+} from 'kontiki/internal/store/machine/index.js'
 import { decode, encode, type Given, type Message } from '../protocol/messages.ts'
 import { endOfMessage, listed } from '../protocol/responses.ts'
 import type { EtcdBackend, Methods } from './backend.ts'

@@ -3,14 +3,18 @@
 import { type Call, GrpcError, Status } from '@kontiki/grpc'
 import { type AdminSettings, type ProposeSettings, StoreError } from 'kontiki'
 import {
+  type PutCaller,
+  type StoreConnection,
+  whenActive,
+} from 'kontiki/internal/store/connection/index.js'
+import {
   type ListedResult,
   type Principal,
   type PutRequest,
   problemOf,
   type StoreCommand,
   type StoreQuery,
-} from 'kontiki/internal/store'
-import { type PutCaller, type StoreConnection, whenActive } from 'kontiki/internal/store-api'
+} from 'kontiki/internal/store/machine/index.js'
 import { checkAlarms } from './alarms.ts'
 import type { EtcdBackend } from './backend.ts'
 import { etcdErrorOf, throwEtcdError } from './errors.ts'

@@ -3,7 +3,7 @@
  * same keys, and their watches then differ only in their ids.
  */
 import { latin1Decode } from 'kontiki/internal/base/bytes.js'
-import type { Change, List, Watch, WatchMessage } from 'kontiki/internal/store'
+import type { Change, List, Watch, WatchMessage } from 'kontiki/internal/store/machine/index.js'
 import { encode, type Given, type Message } from '../protocol/messages.ts'
 import { listed, smallResponseOf } from '../protocol/responses.ts'
 import type { EtcdBackend } from './backend.ts'

@@ -11,7 +11,6 @@
 import { createHash } from 'node:crypto'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import type { ServerStreamingCall } from '@kontiki/grpc'
-import { noBytes } from 'kontiki/internal/base/bytes.js'
 import {
   backupHashBytes,
   backupUnit,
@@ -19,8 +18,13 @@ import {
   damaged,
   partsOf,
   type ReadableFile,
-} from 'kontiki/internal/library'
-import { SectionReader, SessionMachine, writeSection } from 'kontiki/internal/state-machine'
+} from 'kontiki/internal/api/open-client/index.js'
+import { noBytes } from 'kontiki/internal/base/bytes.js'
+import {
+  SectionReader,
+  SessionMachine,
+  writeSection,
+} from 'kontiki/internal/consensus/state-machine/index.js'
 import {
   type AccessState,
   accessFeature,
@@ -33,7 +37,7 @@ import {
   ttlSecondsMax,
   type User,
   writeStoreSnapshot,
-} from 'kontiki/internal/store'
+} from 'kontiki/internal/store/machine/index.js'
 import {
   type BoltItem,
   type BoltNode,

@@ -14,7 +14,7 @@ import {
   type KeyRange,
   type List,
   type WatchMessage,
-} from 'kontiki/internal/store'
+} from 'kontiki/internal/store/machine/index.js'
 import { decode, encode, type Given, type Message } from '../protocol/messages.ts'
 import { endOfMessage, listed, responseOf } from '../protocol/responses.ts'
 import type { EtcdBackend, Methods } from './backend.ts'

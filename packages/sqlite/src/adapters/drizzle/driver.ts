@@ -2,9 +2,8 @@
 import type { DrizzleConfig } from 'drizzle-orm'
 import type { BaseSQLiteDatabase } from 'drizzle-orm/sqlite-core'
 import type { drizzle as openProxy, SqliteRemoteDatabase } from 'drizzle-orm/sqlite-proxy'
-import { createPacer } from 'kontiki/internal/library'
+import { createPacer } from 'kontiki/internal/api/runtime/index.js'
 import type { Database } from '../../client/database.ts'
-import { SqlError } from '../../engine/errors.ts'
 import type { SqlValue, Table } from '../../engine/values.ts'
 import { type AdapterSettings, adapterSettings, bind, rowObjects } from '../../session/binding.ts'
 import {
@@ -13,6 +12,7 @@ import {
   type Session,
   transactionControl,
 } from '../../session/session.ts'
+import { SqlError } from '../../sql/errors.ts'
 import {
   type DrizzleResult,
   drizzleResult,

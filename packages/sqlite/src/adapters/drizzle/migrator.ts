@@ -3,15 +3,15 @@ import type { MigrationConfig, MigrationMeta, readMigrationFiles } from 'drizzle
 import type { Database } from '../../client/database.ts'
 import { checkLineEnds } from '../../client/hidden-sql.ts'
 import { quotedName } from '../../engine/driver.ts'
-import { kindOf, refusal } from '../../engine/errors.ts'
-import { foreignKeysOff, foreignKeysOn, parseForeignKeys } from '../../engine/pragma.ts'
-import { statementsOf } from '../../engine/sql-text.ts'
 import {
   checkDatabase,
   migrationSettings,
   migratorTimeout,
   transactionControl,
 } from '../../session/session.ts'
+import { kindOf, refusal } from '../../sql/errors.ts'
+import { foreignKeysOff, foreignKeysOn, parseForeignKeys } from '../../sql/pragma.ts'
+import { statementsOf } from '../../sql/sql-text.ts'
 import { type ModuleLoader, sessionsByOrm } from './driver.ts'
 
 type Reader = Pick<Database, 'all'>

@@ -4,10 +4,10 @@
  */
 import { AsyncLocalStorage } from 'node:async_hooks'
 import type { OpenTransaction } from '../../client/transaction.ts'
-import { refusal } from '../../engine/errors.ts'
-import { parseForeignKeys } from '../../engine/pragma.ts'
 import type { Params, Table } from '../../engine/values.ts'
 import { alreadyOpenError, noResult, transactionControl } from '../../session/session.ts'
+import { refusal } from '../../sql/errors.ts'
+import { parseForeignKeys } from '../../sql/pragma.ts'
 import { type Savepoints, UndoneWrites } from '../undone-writes.ts'
 
 interface TransactionHandle extends Pick<OpenTransaction, 'commit' | 'rollback'> {

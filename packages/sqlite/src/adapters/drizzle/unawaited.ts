@@ -3,10 +3,10 @@
  * synchronous, so a program that has moved from that driver awaits none of its statements.
  */
 import { isAsyncFunction } from 'node:util/types'
-import type { CallClock } from 'kontiki/internal/library'
+import type { CallClock } from 'kontiki/internal/api/calls/index.js'
 import { UnawaitedStatements, unawaitedError } from '../../client/unawaited-statements.ts'
-import { refusal } from '../../engine/errors.ts'
-import { isRead } from '../../engine/sql-text.ts'
+import { refusal } from '../../sql/errors.ts'
+import { isRead } from '../../sql/sql-text.ts'
 
 const statementMethods = ['run', 'all', 'get', 'values'] as const
 

@@ -3,9 +3,6 @@ import type { OperationSettings } from 'kontiki'
 import type { OpenTransaction } from '../../client/transaction.ts'
 import type { TransactionSettings } from '../../client/transaction-settings.ts'
 import { afterPendingCalls } from '../../client/unawaited-statements.ts'
-import { refusal, SqlError } from '../../engine/errors.ts'
-import { parseForeignKeys, parsePragma } from '../../engine/pragma.ts'
-import { isRead } from '../../engine/sql-text.ts'
 import { parseSavepoint } from '../../engine/transaction-commands.ts'
 import type { Params, Table } from '../../engine/values.ts'
 import {
@@ -16,6 +13,9 @@ import {
   prepareRebuild,
   transactionControl,
 } from '../../session/session.ts'
+import { refusal, SqlError } from '../../sql/errors.ts'
+import { parseForeignKeys, parsePragma } from '../../sql/pragma.ts'
+import { isRead } from '../../sql/sql-text.ts'
 import { drainNested } from '../nested-callbacks.ts'
 import { type Savepoints, UndoneWrites } from '../undone-writes.ts'
 import { HookConnection } from './hook.ts'

@@ -1,11 +1,11 @@
 /** The methods of sqlite3 and better-sqlite3 that programs call in Knex's hook `afterCreate`. */
 
-import { refusal } from '../../engine/errors.ts'
-import { parseForeignKeys } from '../../engine/pragma.ts'
-import { statementsOf } from '../../engine/sql-text.ts'
 import type { Params } from '../../engine/values.ts'
 import type { Session } from '../../session/session.ts'
 import { isTuning } from '../../session/tuning.ts'
+import { refusal } from '../../sql/errors.ts'
+import { parseForeignKeys } from '../../sql/pragma.ts'
+import { statementsOf } from '../../sql/sql-text.ts'
 
 export class HookConnection {
   /** The ORM's shared session during `afterCreate`; later a new one at each pool checkout. */

@@ -1,5 +1,5 @@
 /** The details of the driver sqlite3 on which programs that use Knex depend. */
-import { kindOf, SqlError } from '../../engine/errors.ts'
+import { kindOf, SqlError } from '../../sql/errors.ts'
 
 /**
  * Matches a search of the schema with a pattern in double quotes, as knex-schema-inspector and

@@ -1,11 +1,10 @@
 /** A dialect for Kysely. It does not import Kysely, so it fits the version that a program has. */
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import type { OperationSettings } from 'kontiki'
-import { paceMethods } from 'kontiki/internal/library'
+import { paceMethods } from 'kontiki/internal/api/runtime/index.js'
 import type { Database } from '../../client/database.ts'
 import type { OpenTransaction } from '../../client/transaction.ts'
 import { quotedName } from '../../engine/driver.ts'
-import { parseForeignKeys } from '../../engine/pragma.ts'
 import type { Params, Table } from '../../engine/values.ts'
 import { type AdapterSettings, adapterSettings, bind } from '../../session/binding.ts'
 import {
@@ -20,6 +19,7 @@ import {
   type Session,
   transactionControl,
 } from '../../session/session.ts'
+import { parseForeignKeys } from '../../sql/pragma.ts'
 import { withDrainedCallbacks } from './callbacks.ts'
 import {
   deferredResult,

@@ -4,8 +4,8 @@
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { OpenTransaction } from '../../client/transaction.ts'
-import { refusal } from '../../engine/errors.ts'
 import type { Params, Table } from '../../engine/values.ts'
+import { refusal } from '../../sql/errors.ts'
 import type { KyselyNode } from './counters.ts'
 
 /** The Migrator's statements before it locks: it lists all tables, and creates its own two. */

@@ -5,11 +5,11 @@ import { OptionError } from 'kontiki/internal/base/options.js'
 import type { Database } from '../../client/database.ts'
 import type { OpenTransaction } from '../../client/transaction.ts'
 import { quotedName } from '../../engine/driver.ts'
-import { SqlError } from '../../engine/errors.ts'
-import { statementsOf } from '../../engine/sql-text.ts'
 import type { Table } from '../../engine/values.ts'
 import { adapterSettings } from '../../session/binding.ts'
 import { checkDatabase, drainStatements, openSession } from '../../session/session.ts'
+import { SqlError } from '../../sql/errors.ts'
+import { statementsOf } from '../../sql/sql-text.ts'
 import { StoredDates } from './stored-dates.ts'
 import {
   bindForPrisma,

@@ -3,9 +3,9 @@
  * before every string, so a filter would match the wrong rows.
  */
 import { quotedName } from '../../engine/driver.ts'
-import { refusal } from '../../engine/errors.ts'
-import { tokensOf } from '../../engine/sql-text.ts'
 import type { Table } from '../../engine/values.ts'
+import { refusal } from '../../sql/errors.ts'
+import { tokensOf } from '../../sql/sql-text.ts'
 import type { PrismaAdapterSettings, PrismaQuery } from './values.ts'
 
 type Format = PrismaAdapterSettings['timestampFormat']

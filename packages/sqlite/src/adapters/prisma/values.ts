@@ -1,9 +1,9 @@
 /** Converts values between Prisma and SQLite, in the forms of Prisma's own adapters. */
 import { isDate } from 'node:util/types'
 import { isBytes } from 'kontiki/internal/base/realms.js'
-import { typedResultMark } from '../../engine/sql-text.ts'
 import type { Params, SqlValue, Table } from '../../engine/values.ts'
 import { type AdapterSettings, bind, columnNames } from '../../session/binding.ts'
+import { typedResultMark } from '../../sql/sql-text.ts'
 
 /** The last argument of `prismaAdapter`. */
 export interface PrismaAdapterSettings extends AdapterSettings {

@@ -1,9 +1,9 @@
 /** Connects Sequelize 6 to a database, through the options of its constructor. */
 import type { Database } from '../../client/database.ts'
-import { SqlError } from '../../engine/errors.ts'
-import { firstWordOf } from '../../engine/sql-text.ts'
 import { type AdapterSettings, adapterSettings } from '../../session/binding.ts'
 import { checkDatabase, openSession, type Session } from '../../session/session.ts'
+import { SqlError } from '../../sql/errors.ts'
+import { firstWordOf } from '../../sql/sql-text.ts'
 import { MigrationScope } from '../migration-scope.ts'
 import { sqlite3 } from '../native-drivers.ts'
 import { type SequelizeConnection, SequelizeConnections } from './connection.ts'

@@ -1,9 +1,10 @@
 /** The connections of Sequelize, with the callbacks of the package sqlite3. */
-import { refusal } from '../../engine/errors.ts'
-import type { KeySetting } from '../../engine/pragma.ts'
+
 import type { Table } from '../../engine/values.ts'
 import { rowObjects } from '../../session/binding.ts'
 import { rawBeginError, type Session, transactionControl } from '../../session/session.ts'
+import { refusal } from '../../sql/errors.ts'
+import type { KeySetting } from '../../sql/pragma.ts'
 import { type Migration, type MigrationScope, transactionEndedError } from '../migration-scope.ts'
 import { sqlite3 } from '../native-drivers.ts'
 import { runNested } from '../nested-rollbacks.ts'

@@ -2,7 +2,7 @@
  * Refuses an insert with `ignoreDuplicates` whose generated ids other rows of its `include` need.
  * If it ignores a row, its instances get no ids, and Sequelize would store NULL as the references.
  */
-import { refusal } from '../../engine/errors.ts'
+import { refusal } from '../../sql/errors.ts'
 
 export interface Include {
   readonly as: string

@@ -5,8 +5,8 @@
  * insert gets a RETURNING clause.
  */
 import { types } from 'node:util'
-import { refusal } from '../../engine/errors.ts'
 import type { Table } from '../../engine/values.ts'
+import { refusal } from '../../sql/errors.ts'
 import {
   checkIncludes,
   type Include,

@@ -1,9 +1,9 @@
 /** A data source for TypeORM. It extends the classes of the version that a program has. */
 import type { Database } from '../../client/database.ts'
-import { refusal, SqlError } from '../../engine/errors.ts'
-import { statementsOf } from '../../engine/sql-text.ts'
 import { type AdapterSettings, adapterSettings } from '../../session/binding.ts'
 import { checkDatabase, openSession } from '../../session/session.ts'
+import { refusal, SqlError } from '../../sql/errors.ts'
+import { statementsOf } from '../../sql/sql-text.ts'
 import { MigrationScope } from '../migration-scope.ts'
 import { betterSqlite3, sqlite3 } from '../native-drivers.ts'
 import { OrmConnection } from '../orm-connection.ts'

@@ -2,7 +2,7 @@
  * The query runners of TypeORM. Its own SQLite drivers give all callers one runner, so that a
  * rollback would undo the writes of other callers. Here, each runner has its own transaction.
  */
-import { sleep } from 'kontiki/internal/library'
+import { sleep } from 'kontiki/internal/api/calls/index.js'
 import type { Table } from '../../engine/values.ts'
 import { rowObjects } from '../../session/binding.ts'
 import { rawBeginError, type Session, transactionControl } from '../../session/session.ts'

@@ -1,6 +1,6 @@
 /** What the client's side of the write lock needs from its database. */
 import type { OperationSettings } from 'kontiki'
-import type { Deadline } from 'kontiki/internal/library'
+import type { Deadline } from 'kontiki/internal/api/calls/index.js'
 import type { LockRequest, Ticket } from '../../engine/requests.ts'
 import type { Runtime } from '../../engine/runtime.ts'
 

@@ -1,5 +1,5 @@
 /** Begins the optimistic transactions of one client, which run without the write lock. */
-import type { Deadline } from 'kontiki/internal/library'
+import type { Deadline } from 'kontiki/internal/api/calls/index.js'
 import type { LockLink } from './link.ts'
 
 /**

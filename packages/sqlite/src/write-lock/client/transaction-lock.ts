@@ -1,7 +1,8 @@
 /** The write lock of one transaction or migration, and the renewal of its lease. */
 import type { KontikiError } from 'kontiki'
+import type { Deadline } from 'kontiki/internal/api/calls/index.js'
+import { waitAtMost } from 'kontiki/internal/api/runtime/index.js'
 import { assert } from 'kontiki/internal/base/assert.js'
-import { type Deadline, waitAtMost } from 'kontiki/internal/library'
 import type { Ticket } from '../../engine/requests.ts'
 import { repeat } from '../../engine/runtime.ts'
 import type { Grant, KeepAnswer } from '../protocol/answers.ts'

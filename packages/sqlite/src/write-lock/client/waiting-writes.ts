@@ -1,5 +1,5 @@
 /** The plain writes of one client that wait for the write lock together, and then run together. */
-import { Deadline } from 'kontiki/internal/library'
+import { Deadline } from 'kontiki/internal/api/calls/index.js'
 import type { Grant, Wait } from '../protocol/answers.ts'
 import { holderText } from '../protocol/status.ts'
 import type { LockLink } from './link.ts'

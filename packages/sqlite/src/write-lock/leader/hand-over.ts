@@ -2,7 +2,7 @@
  * Orders the commands that enter the leader's log. A holder's commit is followed at once by the
  * writes that were parked for it, and by the hold flag of the next holder.
  */
-import type { OwnLog, Submit } from 'kontiki/internal/state-machine'
+import type { OwnLog, Submit } from 'kontiki/internal/consensus/state-machine/index.js'
 import { ticketOfCommit } from '../../engine/commands.ts'
 import { decodeParkable } from '../../engine/parkable.ts'
 import type { Ticket } from '../../engine/requests.ts'

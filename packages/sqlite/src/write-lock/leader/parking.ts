@@ -6,7 +6,7 @@
  * A refusal ends the pass, and so does a change of the leader.
  */
 import { assert } from 'kontiki/internal/base/assert.js'
-import type { Submit } from 'kontiki/internal/state-machine'
+import type { Submit } from 'kontiki/internal/consensus/state-machine/index.js'
 import type { Parkable } from '../../engine/parkable.ts'
 import type { Ticket } from '../../engine/requests.ts'
 import type { Runtime } from '../../engine/runtime.ts'

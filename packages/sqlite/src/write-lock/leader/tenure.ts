@@ -2,7 +2,7 @@
  * The leader's record of one transaction's time with the write lock. The transaction needs the hold
  * flag in the log, behind all commands that it must see. A later leader honours its lock only then.
  */
-import type { OwnLog } from 'kontiki/internal/state-machine'
+import type { OwnLog } from 'kontiki/internal/consensus/state-machine/index.js'
 import { holdCommand } from '../../engine/commands.ts'
 import type { Runtime } from '../../engine/runtime.ts'
 import { parkMsMax } from '../protocol/timing.ts'

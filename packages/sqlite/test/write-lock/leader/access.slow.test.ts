@@ -1,7 +1,7 @@
 /** What the users of a store can learn about a database's write lock, and do with it. */
 import { connectStore, openClient } from 'kontiki'
-import type { AccessChange } from 'kontiki/internal/store'
-import { openStoreMember, withMachines } from 'kontiki/internal/store-api'
+import type { AccessChange } from 'kontiki/internal/store/machine/index.js'
+import { openStoreMember, withMachines } from 'kontiki/internal/store/open-store/index.js'
 import { beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { provideDriver } from '../../../../../scripts/sqlite/driver.ts'
 import { waitFor } from '../../../../../test/harness/waiting.ts'

@@ -1,7 +1,7 @@
 /** How the write lock changes hands at a commit, with a log whose answers the test decides. */
 import fc from 'fast-check'
-import { Deadline } from 'kontiki/internal/library'
-import type { AppendEvents } from 'kontiki/internal/state-machine'
+import { Deadline } from 'kontiki/internal/api/calls/index.js'
+import type { AppendEvents } from 'kontiki/internal/consensus/state-machine/index.js'
 import { expect, test, vi } from 'vitest'
 import { encodeParkable } from '../../../src/engine/parkable.ts'
 import { decode, encode } from '../../../src/engine/values.ts'

@@ -3,7 +3,7 @@
  * guarantee throws an {@link InvariantError}. Each check looks only at what changed since the last
  * one, which makes it cheap enough to stay on.
  */
-import type { Recovered, SaveBatch } from 'kontiki/internal/ports'
+import type { Recovered, SaveBatch } from 'kontiki/internal/consensus/ports/index.js'
 import {
   type Configuration,
   configuration as configurationOf,
@@ -16,7 +16,7 @@ import {
   type ServerId,
   type Snapshot,
   type Term,
-} from 'kontiki/internal/raft'
+} from 'kontiki/internal/consensus/raft/index.js'
 import {
   checkDurableBeforeSent,
   checkEarlyCommit,

@@ -3,7 +3,7 @@
  * not from the server's own state. A restart must recover at least this data, and nothing that was
  * never saved. This file also checks that messages and match indexes claim only what is durable.
  */
-import type { Recovered, SaveBatch } from 'kontiki/internal/ports'
+import type { Recovered, SaveBatch } from 'kontiki/internal/consensus/ports/index.js'
 import {
   type Entry,
   isSameEntry,
@@ -13,7 +13,7 @@ import {
   type RaftState,
   type ServerId,
   type Term,
-} from 'kontiki/internal/raft'
+} from 'kontiki/internal/consensus/raft/index.js'
 import { type CheckedState, CommittedLedger, type LogView, requireCommitted } from './figure-3-2.ts'
 import { checking, InvariantError, verify } from './invariant-error.ts'
 
@@ -96,7 +96,7 @@ export class DurabilityTracker {
   /**
    * Handles a restart after which the server discarded its log; returns false if it did not. The
    * lost entries still count for commitment, because they restrict the server's votes
-   * (packages/kontiki/src/raft/election.ts).
+   * (packages/kontiki/src/consensus/raft/election.ts).
    */
   startsNewLog(recovered: Recovered): boolean {
     const { rebuildTerm = 0, currentTerm, entries, snapshot } = recovered

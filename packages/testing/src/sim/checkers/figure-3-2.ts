@@ -14,7 +14,7 @@ import {
   type Role,
   type ServerId,
   type Term,
-} from 'kontiki/internal/raft'
+} from 'kontiki/internal/consensus/raft/index.js'
 import { checking, InvariantError, verify } from './invariant-error.ts'
 import { isQuorum } from './membership.ts'
 

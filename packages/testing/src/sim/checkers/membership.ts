@@ -11,7 +11,7 @@ import {
   type Leader,
   type LogIndex,
   type ServerId,
-} from 'kontiki/internal/raft'
+} from 'kontiki/internal/consensus/raft/index.js'
 import type { CommittedLedger, LogView } from './figure-3-2.ts'
 import { checking, InvariantError } from './invariant-error.ts'
 

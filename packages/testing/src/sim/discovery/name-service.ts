@@ -1,6 +1,6 @@
 /** A simulated DNS for discovery. Its answers can be stale or incomplete, or can fail. */
 import type { Random } from 'kontiki/internal/base/random.js'
-import type { Milliseconds } from 'kontiki/internal/raft'
+import type { Milliseconds } from 'kontiki/internal/consensus/raft/index.js'
 import type { Simulation } from '../time/simulation.ts'
 
 export class NameService {

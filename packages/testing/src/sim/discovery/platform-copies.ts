@@ -2,7 +2,7 @@
  * Starts instances on copies of data directories, and checks that at most one clone participates.
  */
 
-import { incarnationOf } from 'kontiki/internal/raft'
+import { incarnationOf } from 'kontiki/internal/consensus/raft/index.js'
 import { checking } from '../hosts/checks.ts'
 import type { WorldServer } from '../hosts/server.ts'
 import { type Script, type Workload, WorldPart } from '../hosts/workload.ts'

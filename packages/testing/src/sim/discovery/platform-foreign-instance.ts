@@ -3,13 +3,14 @@
  * member: an instance of another environment, or one on a copied directory. Raft's checkers
  * ignore it.
  */
+
+import { ownClientOptions } from 'kontiki/internal/api/calls/index.js'
 import type { Random } from 'kontiki/internal/base/random.js'
-import { channelsOver } from 'kontiki/internal/client'
-import { noAddress } from 'kontiki/internal/discovery'
-import type { HostParts, HostPlan, ServerEvents } from 'kontiki/internal/host'
-import { ownClientOptions } from 'kontiki/internal/library'
-import type { ServerId } from 'kontiki/internal/raft'
-import { memberMachine } from 'kontiki/internal/store-api'
+import { noAddress } from 'kontiki/internal/base/server-address.js'
+import type { HostParts, HostPlan, ServerEvents } from 'kontiki/internal/cluster/host/index.js'
+import { channelsOver } from 'kontiki/internal/consensus/client/index.js'
+import type { ServerId } from 'kontiki/internal/consensus/raft/index.js'
+import { memberMachine } from 'kontiki/internal/store/open-store/index.js'
 import { type GivenParts, SimHost } from '../hosts/sim-host.ts'
 import type { HostWorld } from '../hosts/world.ts'
 import type { ClusterProcess } from '../time/process.ts'

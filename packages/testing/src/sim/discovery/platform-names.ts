@@ -2,8 +2,8 @@
  * Faults of a platform's DNS names and addresses: a second environment with the same secret, DNS
  * records that appear late or change, reused addresses, and hosts with a second network.
  */
-import type { Milliseconds } from 'kontiki/internal/raft'
-import type { ClusterRecord } from 'kontiki/internal/storage'
+import type { Milliseconds } from 'kontiki/internal/consensus/raft/index.js'
+import type { ClusterRecord } from 'kontiki/internal/consensus/storage/index.js'
 import type { Fault } from '../hosts/nemesis.ts'
 import type { WorldServer } from '../hosts/server.ts'
 import type { GivenParts } from '../hosts/sim-host.ts'

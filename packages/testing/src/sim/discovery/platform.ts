@@ -5,14 +5,14 @@
  */
 
 import type { Random } from 'kontiki/internal/base/random.js'
-import { channelsOver } from 'kontiki/internal/client'
+import { channelsOver } from 'kontiki/internal/consensus/client/index.js'
 import {
   incarnationOf,
   isRebuilding,
   type Milliseconds,
   majorityOf,
   serversOf,
-} from 'kontiki/internal/raft'
+} from 'kontiki/internal/consensus/raft/index.js'
 import { checking } from '../hosts/checks.ts'
 import { pendingRepairOf } from '../hosts/damage-files.ts'
 import type { Fault } from '../hosts/nemesis.ts'

@@ -4,7 +4,7 @@
  * stays. damage-policy.ts decides which faults are allowed.
  */
 import type { Random } from 'kontiki/internal/base/random.js'
-import type { Milliseconds } from 'kontiki/internal/raft'
+import type { Milliseconds } from 'kontiki/internal/consensus/raft/index.js'
 import { SectorFile, type SectorLossChances } from './files.ts'
 
 /** How a process ends: it is killed, or the host loses power. See {@link SimDisk.crash}. */

@@ -5,7 +5,7 @@
  */
 import { assert } from 'kontiki/internal/base/assert.js'
 import type { Random } from 'kontiki/internal/base/random.js'
-import type { ReadFile, TemporaryFile } from 'kontiki/internal/ports'
+import type { ReadFile, TemporaryFile } from 'kontiki/internal/consensus/ports/index.js'
 import { defineChecks } from '../checkers/index.ts'
 import type { Schedule, SimDisk } from './disk.ts'
 

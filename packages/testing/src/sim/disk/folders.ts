@@ -1,6 +1,10 @@
 /** The simulated folders of on-disk state machines, which the real repair code renames. */
-import { MachineFolders, type MemberData, machinesFolder } from 'kontiki/internal/member'
-import type { DiskPort, Runner } from 'kontiki/internal/state-machine'
+import {
+  MachineFolders,
+  type MemberData,
+  machinesFolder,
+} from 'kontiki/internal/cluster/member/index.js'
+import type { DiskPort, Runner } from 'kontiki/internal/consensus/state-machine/index.js'
 import type { Schedule, SimDisk } from './disk.ts'
 
 /** The callbacks through which one process opens and closes the files of a folder. */

@@ -1,5 +1,10 @@
 /** Wraps the real storage and reports what is saved and what is acknowledged as durable. */
-import type { Recovered, SaveBatch, Space, Storage } from 'kontiki/internal/ports'
+import type {
+  Recovered,
+  SaveBatch,
+  Space,
+  Storage,
+} from 'kontiki/internal/consensus/ports/index.js'
 
 interface StorageObserver {
   saving(batches: readonly SaveBatch[]): void

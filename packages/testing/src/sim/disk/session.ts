@@ -8,7 +8,7 @@ import {
   type ReadFile,
   type TemporaryFile,
   temporarySuffix,
-} from 'kontiki/internal/ports'
+} from 'kontiki/internal/consensus/ports/index.js'
 import { ProcessEnded, type Schedule, type SimDisk } from './disk.ts'
 import { openReadFile, openTemporary, requireRule, SectorFile, writeSomeSectors } from './files.ts'
 

@@ -7,7 +7,7 @@ import {
   type ReadId,
   type ServerId,
   type Term,
-} from 'kontiki/internal/raft'
+} from 'kontiki/internal/consensus/raft/index.js'
 
 /** A client's query, which a follower forwards with its own term, as the library does. */
 interface ForwardedQuery {

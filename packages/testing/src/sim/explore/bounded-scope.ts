@@ -1,5 +1,5 @@
 /** The scope that begins with empty logs, and is limited only by numbers of events. */
-import { configuration, type ServerId } from 'kontiki/internal/raft'
+import { configuration, type ServerId } from 'kontiki/internal/consensus/raft/index.js'
 import type { ScopeDefinition, ScopeEvent } from './scope.ts'
 
 /** Within these bounds, servers time out, crash and receive commands at any moment. */

@@ -9,7 +9,7 @@ import {
   isSameEntry,
   type LogIndex,
   type Term,
-} from 'kontiki/internal/raft'
+} from 'kontiki/internal/consensus/raft/index.js'
 
 /** The position of a log's last entry. */
 export interface LogEnd {

@@ -1,5 +1,5 @@
 /** The guarantees that concern several servers: those of Figure 3.2, and what they rest on. */
-import type { Configuration, LogIndex } from 'kontiki/internal/raft'
+import type { Configuration, LogIndex } from 'kontiki/internal/consensus/raft/index.js'
 import { isQuorum } from '../checkers/index.ts'
 import {
   agreedIndex,

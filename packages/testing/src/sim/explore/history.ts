@@ -1,5 +1,11 @@
 /** What has happened in a cluster, as far as the guarantees depend on it. */
-import type { Entry, LogIndex, ReadId, ServerId, Term } from 'kontiki/internal/raft'
+import type {
+  Entry,
+  LogIndex,
+  ReadId,
+  ServerId,
+  Term,
+} from 'kontiki/internal/consensus/raft/index.js'
 import type { Action } from './actions.ts'
 import { checkElection, checkFirstCommit } from './guarantees.ts'
 import type { GrantedRead } from './local-states.ts'

@@ -3,7 +3,7 @@
  * state is stored as the actions that led to it. Each transition runs the real core once, after a
  * replay of those actions. Many states of the cluster share few states of single servers.
  */
-import type { LogIndex, ReadId, ServerId } from 'kontiki/internal/raft'
+import type { LogIndex, ReadId, ServerId } from 'kontiki/internal/consensus/raft/index.js'
 import type { Action, Packet } from './actions.ts'
 import { Interner } from './interner.ts'
 import { ModelServer } from './model-server.ts'

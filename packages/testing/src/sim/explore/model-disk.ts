@@ -7,7 +7,7 @@ import type {
   ServerId,
   Snapshot,
   Term,
-} from 'kontiki/internal/raft'
+} from 'kontiki/internal/consensus/raft/index.js'
 
 export interface Disk {
   /** Counts the data directories that the server has had, from 1. */

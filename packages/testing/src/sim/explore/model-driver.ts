@@ -11,7 +11,7 @@ import {
   type ServerId,
   type Snapshot,
   saved,
-} from 'kontiki/internal/raft'
+} from 'kontiki/internal/consensus/raft/index.js'
 import type { Packet } from './actions.ts'
 import {
   addsNothing,

@@ -11,7 +11,7 @@ import {
   type Save,
   type ServerId,
   type Term,
-} from 'kontiki/internal/raft'
+} from 'kontiki/internal/consensus/raft/index.js'
 import { asCourseMessage } from '../network/wire-format.ts'
 import type { Action, Change, Elapse, Packet, Write } from './actions.ts'
 import { type Disk, emptyDisk, recover } from './model-disk.ts'

@@ -10,7 +10,7 @@
  * The reduction `dropsObsoletePackets` removes packets that can have no further effect: see
  * `isObsolete`.
  */
-import type { Term } from 'kontiki/internal/raft'
+import type { Term } from 'kontiki/internal/consensus/raft/index.js'
 import type { Action, Packet } from './actions.ts'
 import { Interner } from './interner.ts'
 import type { Delivery, LocalState, LocalStates, Transition } from './local-states.ts'

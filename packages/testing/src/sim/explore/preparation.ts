@@ -1,5 +1,5 @@
 /** Leads a new cluster to the first state of a scope, and checks the guarantees on the way. */
-import { type ServerId, serversOf } from 'kontiki/internal/raft'
+import { type ServerId, serversOf } from 'kontiki/internal/consensus/raft/index.js'
 import { type Action, describeAction } from './actions.ts'
 import { checkCluster } from './guarantees.ts'
 import { emptyHistory, type History, record } from './history.ts'

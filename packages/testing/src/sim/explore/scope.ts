@@ -2,7 +2,12 @@
  * A scope defines what a search covers: a cluster, the steps that prepare its first state, and the
  * events that may follow. Between the events, messages arrive in any order, repeatedly or never.
  */
-import type { Configuration, RaftOptions, ServerId, Term } from 'kontiki/internal/raft'
+import type {
+  Configuration,
+  RaftOptions,
+  ServerId,
+  Term,
+} from 'kontiki/internal/consensus/raft/index.js'
 import type { Action, Packet } from './actions.ts'
 import type { ServerView } from './server-view.ts'
 

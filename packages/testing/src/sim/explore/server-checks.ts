@@ -10,7 +10,7 @@ import {
   isSameConfiguration,
   type LogIndex,
   votersOf,
-} from 'kontiki/internal/raft'
+} from 'kontiki/internal/consensus/raft/index.js'
 import { type Action, describePacket } from './actions.ts'
 import {
   agreedIndex,

@@ -4,7 +4,12 @@
  * fields (`#name`) have to be added by hand.
  */
 import { Fifo } from 'kontiki/internal/base/fifo.js'
-import { ConfigurationHistory, LegacyCredit, Log, type Peer } from 'kontiki/internal/raft'
+import {
+  ConfigurationHistory,
+  LegacyCredit,
+  Log,
+  type Peer,
+} from 'kontiki/internal/consensus/raft/index.js'
 import type { Packet } from './actions.ts'
 import { Fingerprint } from './fingerprints.ts'
 import type { ModelServer } from './model-server.ts'

@@ -8,7 +8,7 @@ import {
   readIndexOf,
   type ServerId,
   type Term,
-} from 'kontiki/internal/raft'
+} from 'kontiki/internal/consensus/raft/index.js'
 import { type Disk, entriesIn } from './model-disk.ts'
 import type { ModelDriver } from './model-driver.ts'
 import type { ModelServer } from './model-server.ts'

@@ -1,5 +1,5 @@
 /** The states of the whole cluster within a scope, and the steps between them. */
-import type { ServerId } from 'kontiki/internal/raft'
+import type { ServerId } from 'kontiki/internal/consensus/raft/index.js'
 import type { Action } from './actions.ts'
 import { agreedIndex } from './definitions.ts'
 import { Fingerprint, Fingerprints } from './fingerprints.ts'

@@ -3,7 +3,7 @@
  * reduction, so each printed trace also confirms that its violation is real.
  */
 import { assert } from 'kontiki/internal/base/assert.js'
-import type { ServerId } from 'kontiki/internal/raft'
+import type { ServerId } from 'kontiki/internal/consensus/raft/index.js'
 import type { Breach } from '../checkers/index.ts'
 import { describeAction } from './actions.ts'
 import type { Endpoint } from './network.ts'

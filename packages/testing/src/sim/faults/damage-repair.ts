@@ -7,7 +7,12 @@
  */
 
 import { bytesEqual } from 'kontiki/internal/base/bytes.js'
-import { isRebuilding, type LogIndex, type RaftState, type Term } from 'kontiki/internal/raft'
+import {
+  isRebuilding,
+  type LogIndex,
+  type RaftState,
+  type Term,
+} from 'kontiki/internal/consensus/raft/index.js'
 import { checking } from '../hosts/checks.ts'
 import {
   damageFile,

@@ -5,7 +5,7 @@
  * the Raft core, in that of whole servers (../hosts), or in both.
  */
 import { assert } from 'kontiki/internal/base/assert.js'
-import type { Milliseconds } from 'kontiki/internal/raft'
+import type { Milliseconds } from 'kontiki/internal/consensus/raft/index.js'
 import { platformFaults } from '../discovery/platform.ts'
 import { nameFaults } from '../discovery/platform-names.ts'
 import type { SimDisk } from '../disk/disk.ts'

@@ -6,14 +6,19 @@
  */
 
 import { utf8Encode } from 'kontiki/internal/base/bytes.js'
-import type { ClientCore } from 'kontiki/internal/client'
-import type { Message, Milliseconds, ServerId, Term } from 'kontiki/internal/raft'
+import type { ClientCore } from 'kontiki/internal/consensus/client/index.js'
+import type {
+  Message,
+  Milliseconds,
+  ServerId,
+  Term,
+} from 'kontiki/internal/consensus/raft/index.js'
 import {
   defaultRange,
   encodeStoreRequest,
   type StoreCommand,
   type StoreQuery,
-} from 'kontiki/internal/store'
+} from 'kontiki/internal/store/machine/index.js'
 import { checking } from '../hosts/checks.ts'
 import type { WorldServer } from '../hosts/server.ts'
 import { type Script, type Workload, WorldPart } from '../hosts/workload.ts'

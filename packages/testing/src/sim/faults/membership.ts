@@ -12,7 +12,7 @@ import {
   isVoter,
   type ServerId,
   serversOf,
-} from 'kontiki/internal/raft'
+} from 'kontiki/internal/consensus/raft/index.js'
 import type { SimServer } from '../world/machine.ts'
 import type { RaftNemesis } from '../world/nemesis.ts'
 

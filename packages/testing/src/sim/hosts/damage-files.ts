@@ -1,7 +1,7 @@
 /** Damages single files of a simulated data directory, in ways that a server can notice. */
 import { crc32 } from 'kontiki/internal/base/crc32.js'
 import type { Random } from 'kontiki/internal/base/random.js'
-import { type Inspection, inspectDirectory } from 'kontiki/internal/storage'
+import { type Inspection, inspectDirectory } from 'kontiki/internal/consensus/storage/index.js'
 import type { SimDisk } from '../disk/disk.ts'
 import { type SectorFile, sectorBytes } from '../disk/files.ts'
 import { DiskSession } from '../disk/session.ts'

@@ -1,5 +1,5 @@
 /** Injects the faults of ../faults/faults.ts into a simulation of whole servers. */
-import type { Milliseconds } from 'kontiki/internal/raft'
+import type { Milliseconds } from 'kontiki/internal/consensus/raft/index.js'
 import { SimConnections } from '../network/connections.ts'
 import type { Link, SimNetwork } from '../network/messages.ts'
 import { type CoreFault, Nemesis } from '../world/nemesis.ts'

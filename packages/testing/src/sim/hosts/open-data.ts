@@ -1,7 +1,7 @@
 /** Opens the data directory of a server, which may be damaged, and connects it to the checkers. */
 
-import { type MemberData, withStorage } from 'kontiki/internal/member'
-import type { Recovered } from 'kontiki/internal/ports'
+import { type MemberData, withStorage } from 'kontiki/internal/cluster/member/index.js'
+import type { Recovered } from 'kontiki/internal/consensus/ports/index.js'
 import { ObservedStorage } from '../disk/observed-storage.ts'
 import { checking } from './checks.ts'
 import { inspectDisk } from './damage-files.ts'

@@ -1,7 +1,10 @@
 /** The options of a simulation of whole servers. ../host-runs.ts draws them from the seed. */
 
-import type { Milliseconds } from 'kontiki/internal/raft'
-import type { GivenServiceOptions, SnapshotOptions } from 'kontiki/internal/replica'
+import type { Milliseconds } from 'kontiki/internal/consensus/raft/index.js'
+import type {
+  GivenServiceOptions,
+  SnapshotOptions,
+} from 'kontiki/internal/consensus/replica/index.js'
 import type { HostRunKind, RunOptions } from '../world/options.ts'
 
 type SharedKeys = 'faults' | 'strikes' | 'downMs' | 'ambushChance' | 'raft' | 'disk' | 'safetyMs'

@@ -1,16 +1,16 @@
 /** A server of a `HostWorld`. It reports its saves and applied entries to Raft's checkers. */
 
+import { ownClientOptions } from 'kontiki/internal/api/calls/index.js'
 import type { Random } from 'kontiki/internal/base/random.js'
-import type { HostParts, HostPlan, ServerEvents } from 'kontiki/internal/host'
-import { ownClientOptions } from 'kontiki/internal/library'
-import type { Start } from 'kontiki/internal/member'
+import type { HostParts, HostPlan, ServerEvents } from 'kontiki/internal/cluster/host/index.js'
+import type { Start } from 'kontiki/internal/cluster/member/index.js'
 import {
   isRebuilding,
   type Milliseconds,
   type RaftState,
   type ServerId,
-} from 'kontiki/internal/raft'
-import { memberMachine } from 'kontiki/internal/store-api'
+} from 'kontiki/internal/consensus/raft/index.js'
+import { memberMachine } from 'kontiki/internal/store/open-store/index.js'
 import type { Checkers } from '../checkers/index.ts'
 import type { CrashKind } from '../disk/disk.ts'
 import type { ClusterProcess } from '../time/process.ts'

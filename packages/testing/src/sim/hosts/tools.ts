@@ -7,7 +7,7 @@ import {
   openSegmentedLog,
   type SegmentedLog,
   writeClusterRecord,
-} from 'kontiki/internal/storage'
+} from 'kontiki/internal/consensus/storage/index.js'
 import { DiskSession } from '../disk/session.ts'
 import type { SimHost } from './sim-host.ts'
 

@@ -11,11 +11,15 @@ import {
   channelsOver,
   clientOptions,
   withPassword,
-} from 'kontiki/internal/client'
-import { type Milliseconds, makeConfiguration, type ServerId } from 'kontiki/internal/raft'
-import { isDamage, ProgramOutdated } from 'kontiki/internal/state-machine'
-import { clusterRecordName, divergedName } from 'kontiki/internal/storage'
-import { decodeDatagram } from 'kontiki/internal/wire'
+} from 'kontiki/internal/consensus/client/index.js'
+import {
+  type Milliseconds,
+  makeConfiguration,
+  type ServerId,
+} from 'kontiki/internal/consensus/raft/index.js'
+import { isDamage, ProgramOutdated } from 'kontiki/internal/consensus/state-machine/index.js'
+import { clusterRecordName, divergedName } from 'kontiki/internal/consensus/storage/index.js'
+import { decodeDatagram } from 'kontiki/internal/consensus/wire/index.js'
 import { Checkers } from '../checkers/index.ts'
 import type { SimConnections } from '../network/connections.ts'
 import { SimServerConnections } from '../network/server-connections.ts'

@@ -6,15 +6,17 @@
  */
 import { assert } from 'kontiki/internal/base/assert.js'
 import type { Random } from 'kontiki/internal/base/random.js'
-import type {
-  Connection,
-  ConnectionEvents,
-  ConnectionHandlers,
-  Dialer,
-  Listener,
-} from 'kontiki/internal/ports'
-import { pingEveryBytes, progressPongEveryMs, serverSilenceMaxMs } from 'kontiki/internal/ports'
-import type { Milliseconds } from 'kontiki/internal/raft'
+import {
+  type Connection,
+  type ConnectionEvents,
+  type ConnectionHandlers,
+  type Dialer,
+  type Listener,
+  pingEveryBytes,
+  progressPongEveryMs,
+  serverSilenceMaxMs,
+} from 'kontiki/internal/consensus/ports/index.js'
+import type { Milliseconds } from 'kontiki/internal/consensus/raft/index.js'
 import type { CrashKind } from '../disk/disk.ts'
 import type { Simulation } from '../time/simulation.ts'
 import { type Bandwidth, Uplink } from './uplink.ts'

@@ -5,7 +5,7 @@
  * protocol can use this network.
  */
 import type { Random } from 'kontiki/internal/base/random.js'
-import type { Message, Milliseconds } from 'kontiki/internal/raft'
+import type { Message, Milliseconds } from 'kontiki/internal/consensus/raft/index.js'
 import { places } from './topology.ts'
 
 export interface NetworkOptions {

@@ -1,6 +1,6 @@
 /**
  * Simulated connections between servers, in place of the TCP transport in
- * packages/kontiki/src/transport. Handshake messages are not encoded: an empty frame is sent, and
+ * packages/kontiki/src/cluster/transport. Handshake messages are not encoded: an empty frame is sent, and
  * the receiver looks up the message object by that frame. The transport's tests cover the encoding.
  */
 import type {
@@ -15,8 +15,8 @@ import type {
   ServerDialer,
   ServerListener,
   Welcome,
-} from 'kontiki/internal/ports'
-import type { ServerId } from 'kontiki/internal/raft'
+} from 'kontiki/internal/consensus/ports/index.js'
+import type { ServerId } from 'kontiki/internal/consensus/raft/index.js'
 import type { SimConnections, SimProcess } from './connections.ts'
 
 type ControlFrame = Hello | Welcome | Refusal

@@ -4,8 +4,8 @@
  * responses only report success or failure.
  */
 import { broken } from 'kontiki/internal/base/assert.js'
-import type { Message, ServerId } from 'kontiki/internal/raft'
-import { decodeDatagram } from 'kontiki/internal/wire'
+import type { Message, ServerId } from 'kontiki/internal/consensus/raft/index.js'
+import { decodeDatagram } from 'kontiki/internal/consensus/wire/index.js'
 
 export function asCourseMessage(message: Message): Message {
   switch (message.kind) {

@@ -8,8 +8,8 @@ import {
   type Message,
   type RaftState,
   type ServerId,
-} from 'kontiki/internal/raft'
-import { encodeMessage, sizeOfEntry } from 'kontiki/internal/wire'
+} from 'kontiki/internal/consensus/raft/index.js'
+import { encodeMessage, sizeOfEntry } from 'kontiki/internal/consensus/wire/index.js'
 import { messageIn } from '../network/wire-format.ts'
 import { type DiskMode, type Expectation, isOfSort } from './commands.ts'
 import { raftExpectationFailure } from './expectations.ts'

@@ -15,7 +15,7 @@ import {
   type ReadConsistency,
   type ServerId,
   type Term,
-} from 'kontiki/internal/raft'
+} from 'kontiki/internal/consensus/raft/index.js'
 import { Problem } from './scenario.ts'
 
 /** A selection of links between servers; null stands for any server. */

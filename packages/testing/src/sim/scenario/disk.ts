@@ -4,9 +4,21 @@
  * are kept beside the log.
  */
 import { assert } from 'kontiki/internal/base/assert.js'
-import type { Recovered, SaveBatch, SnapshotWriter, Space, Storage } from 'kontiki/internal/ports'
-import type { Entry, LogIndex, ServerId, SnapshotPoint, Term } from 'kontiki/internal/raft'
-import { MemorySnapshots } from 'kontiki/internal/storage'
+import type {
+  Recovered,
+  SaveBatch,
+  SnapshotWriter,
+  Space,
+  Storage,
+} from 'kontiki/internal/consensus/ports/index.js'
+import type {
+  Entry,
+  LogIndex,
+  ServerId,
+  SnapshotPoint,
+  Term,
+} from 'kontiki/internal/consensus/raft/index.js'
+import { MemorySnapshots } from 'kontiki/internal/consensus/storage/index.js'
 import type { DiskMode } from './commands.ts'
 import type { Tasks } from './manual-cluster.ts'
 

@@ -3,7 +3,7 @@
  * expectation states what matters, and `--update` does not change it.
  */
 import { broken } from 'kontiki/internal/base/assert.js'
-import type { Configuration, ServerId } from 'kontiki/internal/raft'
+import type { Configuration, ServerId } from 'kontiki/internal/consensus/raft/index.js'
 import type { ScenarioCluster } from './cluster.ts'
 import { type Expectation, formatTerms, isOn } from './commands.ts'
 import type { LogOutline, ManualCluster, ManualServer } from './manual-cluster.ts'

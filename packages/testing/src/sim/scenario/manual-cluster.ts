@@ -5,7 +5,12 @@
  */
 import { assert } from 'kontiki/internal/base/assert.js'
 import { Random } from 'kontiki/internal/base/random.js'
-import type { LogIndex, Milliseconds, ServerId, Term } from 'kontiki/internal/raft'
+import type {
+  LogIndex,
+  Milliseconds,
+  ServerId,
+  Term,
+} from 'kontiki/internal/consensus/raft/index.js'
 import type { Breach } from '../checkers/index.ts'
 import {
   anyMessage,

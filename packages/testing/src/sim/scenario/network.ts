@@ -3,7 +3,7 @@
  * it. Links are cut and held separately for each direction. It works for any protocol, because it
  * only looks at a message's sender, receiver and kind.
  */
-import type { Message, ServerId } from 'kontiki/internal/raft'
+import type { Message, ServerId } from 'kontiki/internal/consensus/raft/index.js'
 import { isOn, type Links, type MessageSort, type Selector, selectsAll } from './commands.ts'
 import { impossible } from './scenario.ts'
 import type { Transcript } from './transcript.ts'

@@ -15,7 +15,7 @@ import {
   requestVoteRequest,
   requestVoteResponse,
   type ServerId,
-} from 'kontiki/internal/raft'
+} from 'kontiki/internal/consensus/raft/index.js'
 import {
   anyLink,
   anyMessage,

@@ -4,8 +4,8 @@
  */
 import { assert } from 'kontiki/internal/base/assert.js'
 import { OptionError } from 'kontiki/internal/base/options.js'
-import type { Recovered } from 'kontiki/internal/ports'
-import type { RaftOptions, ServerId } from 'kontiki/internal/raft'
+import type { Recovered } from 'kontiki/internal/consensus/ports/index.js'
+import type { RaftOptions, ServerId } from 'kontiki/internal/consensus/raft/index.js'
 import type { Breach } from '../checkers/index.ts'
 import { ScenarioCluster } from './cluster.ts'
 import { type Command, placeholderEntry, type SetupCommand } from './commands.ts'

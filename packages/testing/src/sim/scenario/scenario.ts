@@ -5,7 +5,7 @@
  * A file for several protocols (`protocol alpo raft`) has an output for each, under `---- alpo` and
  * `---- raft`, and may have commands for one of them only (`on raft timeout 3`).
  */
-import type { ServerId } from 'kontiki/internal/raft'
+import type { ServerId } from 'kontiki/internal/consensus/raft/index.js'
 import { type Command, Words } from './commands.ts'
 import { parseCommand } from './parse.ts'
 

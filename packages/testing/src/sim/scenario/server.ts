@@ -6,7 +6,7 @@ import { assert, unreachable } from 'kontiki/internal/base/assert.js'
 import { concatBytes, utf8Encode } from 'kontiki/internal/base/bytes.js'
 import { crc32 } from 'kontiki/internal/base/crc32.js'
 import type { Random } from 'kontiki/internal/base/random.js'
-import type { Clock, Recovered } from 'kontiki/internal/ports'
+import type { Clock, Recovered } from 'kontiki/internal/consensus/ports/index.js'
 import {
   type Answer,
   type Configuration,
@@ -23,9 +23,13 @@ import {
   type ReadConsistency,
   type ServerId,
   type Snapshot,
-} from 'kontiki/internal/raft'
-import { RaftDriver, type SnapshotParts, snapshotOptions } from 'kontiki/internal/replica'
-import { encodeMessage } from 'kontiki/internal/wire'
+} from 'kontiki/internal/consensus/raft/index.js'
+import {
+  RaftDriver,
+  type SnapshotParts,
+  snapshotOptions,
+} from 'kontiki/internal/consensus/replica/index.js'
+import { encodeMessage } from 'kontiki/internal/consensus/wire/index.js'
 import { asCourseMessage } from '../network/wire-format.ts'
 import { type ExpectedField, membershipOf, type RequestedChange, type Sight } from './commands.ts'
 import { DiskFailure, ManualDisk } from './disk.ts'

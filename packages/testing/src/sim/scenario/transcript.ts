@@ -7,7 +7,7 @@
 import { unreachable } from 'kontiki/internal/base/assert.js'
 import { utf8Decode } from 'kontiki/internal/base/bytes.js'
 import { counted } from 'kontiki/internal/base/counted.js'
-import type { Recovered } from 'kontiki/internal/ports'
+import type { Recovered } from 'kontiki/internal/consensus/ports/index.js'
 import {
   configuration,
   describeEntry,
@@ -19,7 +19,7 @@ import {
   type RaftState,
   type ServerId,
   type Snapshot,
-} from 'kontiki/internal/raft'
+} from 'kontiki/internal/consensus/raft/index.js'
 import { type CheckedServer, Checkers } from '../checkers/index.ts'
 import { formatTerms, type Sight } from './commands.ts'
 import type { ManualNetwork, RoutedMessage } from './network.ts'

@@ -4,7 +4,7 @@
  * simulation has a million events, but can usually be reproduced by a scenario of a dozen lines.
  */
 import { Random } from 'kontiki/internal/base/random.js'
-import type { ServerId } from 'kontiki/internal/raft'
+import type { ServerId } from 'kontiki/internal/consensus/raft/index.js'
 import type { Protocol } from '../scenario/scenario.ts'
 import type { Observe } from '../scenario/transcript.ts'
 import { type BrokenScenario, LineRunner, shrink } from './shrink.ts'

@@ -2,7 +2,7 @@
  * Shortens a scenario that violates a guarantee. It removes ranges of lines as long as the same
  * guarantee is still violated (Zeller's delta debugging), then single lines, then whole servers.
  */
-import type { ServerId } from 'kontiki/internal/raft'
+import type { ServerId } from 'kontiki/internal/consensus/raft/index.js'
 import { type Breach, InvariantError } from '../checkers/index.ts'
 import { parseCommand } from '../scenario/parse.ts'
 import { CommandRunner } from '../scenario/run.ts'

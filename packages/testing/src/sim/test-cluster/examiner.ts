@@ -13,14 +13,14 @@ import {
   utf8Encode,
 } from 'kontiki/internal/base/bytes.js'
 import { finish } from 'kontiki/internal/base/steps.js'
-import type { Entry, LogIndex, ServerId } from 'kontiki/internal/raft'
+import type { Entry, LogIndex, ServerId } from 'kontiki/internal/consensus/raft/index.js'
 import {
   Applier,
   DiskRunner,
   type Outcome,
   type Runner,
   SessionMachine,
-} from 'kontiki/internal/state-machine'
+} from 'kontiki/internal/consensus/state-machine/index.js'
 
 interface ExaminerOptions {
   readonly id: ServerId

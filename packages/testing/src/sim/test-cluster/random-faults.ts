@@ -3,7 +3,7 @@
  * majority is always running, so that commands succeed in the end.
  */
 import type { Random } from 'kontiki/internal/base/random.js'
-import type { Milliseconds } from 'kontiki/internal/raft'
+import type { Milliseconds } from 'kontiki/internal/consensus/raft/index.js'
 import type { TestCluster, TestServer } from './test-cluster.ts'
 
 /** The mean time between two faults. It allows for about two or three elections. */

@@ -1,5 +1,5 @@
 /** The connections of a test cluster, whose clients detect dead servers. */
-import type { Dialer } from 'kontiki/internal/ports'
+import type { Dialer } from 'kontiki/internal/consensus/ports/index.js'
 import { SimConnections, type SimProcess } from '../network/connections.ts'
 
 /** A connection closes after this much silence, like the TCP connection of a real client. */

@@ -1,18 +1,18 @@
 /** A server of a test cluster: a simulated host whose state machine is examined. */
 import { assert } from 'kontiki/internal/base/assert.js'
 import type { Random } from 'kontiki/internal/base/random.js'
-import type { HostParts, HostPlan } from 'kontiki/internal/host'
-import type { SnapshotStore } from 'kontiki/internal/ports'
-import type { ServerId } from 'kontiki/internal/raft'
-import type { Replica } from 'kontiki/internal/replica'
-import { runnerOf } from 'kontiki/internal/state-machine'
+import type { HostParts, HostPlan } from 'kontiki/internal/cluster/host/index.js'
+import type { SnapshotStore } from 'kontiki/internal/consensus/ports/index.js'
+import type { ServerId } from 'kontiki/internal/consensus/raft/index.js'
+import type { Replica } from 'kontiki/internal/consensus/replica/index.js'
+import { runnerOf } from 'kontiki/internal/consensus/state-machine/index.js'
 import {
   type ClusterRecord,
   type InitialMember,
   incarnationOfLog,
   type SegmentedLog,
-} from 'kontiki/internal/storage'
-import { requestBytesMax } from 'kontiki/internal/store-api'
+} from 'kontiki/internal/consensus/storage/index.js'
+import { requestBytesMax } from 'kontiki/internal/store/protocol/index.js'
 import type { CrashKind } from '../disk/disk.ts'
 import { type GivenParts, SimHost } from '../hosts/sim-host.ts'
 import { DirectoryTools } from '../hosts/tools.ts'

@@ -4,7 +4,7 @@
  * ring late, never early.
  */
 import { assert } from 'kontiki/internal/base/assert.js'
-import type { Milliseconds } from 'kontiki/internal/raft'
+import type { Milliseconds } from 'kontiki/internal/consensus/raft/index.js'
 import type { Simulation } from './simulation.ts'
 
 /** The minimum delay of every alarm, so that rounding never makes one ring early. */

@@ -2,8 +2,8 @@
  * The process of a server or client: an event loop with its own clock. Callbacks of an ended
  * process never run. Those of a paused process run when it resumes.
  */
-import type { Clock } from 'kontiki/internal/ports'
-import type { Milliseconds } from 'kontiki/internal/raft'
+import type { Clock } from 'kontiki/internal/consensus/ports/index.js'
+import type { Milliseconds } from 'kontiki/internal/consensus/raft/index.js'
 import { SimClock } from './clock.ts'
 import type { Simulation } from './simulation.ts'
 

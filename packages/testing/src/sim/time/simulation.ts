@@ -1,7 +1,7 @@
 /** A world in simulated time. Time passes only from one event to the next. */
 
 import { broken } from 'kontiki/internal/base/assert.js'
-import type { Milliseconds } from 'kontiki/internal/raft'
+import type { Milliseconds } from 'kontiki/internal/consensus/raft/index.js'
 import { EventQueue } from './event-queue.ts'
 
 export class Simulation {

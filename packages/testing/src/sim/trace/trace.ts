@@ -4,7 +4,7 @@
  * fingerprints had the same events.
  */
 import { unreachable } from 'kontiki/internal/base/assert.js'
-import type { SaveBatch } from 'kontiki/internal/ports'
+import type { SaveBatch } from 'kontiki/internal/consensus/ports/index.js'
 import {
   type Answer,
   describeEntry,
@@ -14,7 +14,7 @@ import {
   type Milliseconds,
   type Notice,
   type ServerId,
-} from 'kontiki/internal/raft'
+} from 'kontiki/internal/consensus/raft/index.js'
 
 const traceKinds = [
   'send',

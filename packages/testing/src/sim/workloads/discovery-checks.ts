@@ -3,9 +3,14 @@
  * found the first, and no healthy voter loses its vote.
  */
 
-import { probeValidMs, runningMs } from 'kontiki/internal/discovery'
-import type { Configuration, Leader, Milliseconds, ServerId } from 'kontiki/internal/raft'
-import type { ClusterRecord } from 'kontiki/internal/storage'
+import { probeValidMs, runningMs } from 'kontiki/internal/cluster/discovery/index.js'
+import type {
+  Configuration,
+  Leader,
+  Milliseconds,
+  ServerId,
+} from 'kontiki/internal/consensus/raft/index.js'
+import type { ClusterRecord } from 'kontiki/internal/consensus/storage/index.js'
 import { Platform } from '../discovery/platform.ts'
 import { checking } from '../hosts/checks.ts'
 import type { WorldServer } from '../hosts/server.ts'

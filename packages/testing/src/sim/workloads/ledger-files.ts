@@ -5,8 +5,12 @@
  * disk, and hang or fail when the disk does.
  */
 import { noBytes, utf8Decode, utf8Encode } from 'kontiki/internal/base/bytes.js'
-import type { LogIndex } from 'kontiki/internal/raft'
-import type { DiskPort, Done, StoredCommands } from 'kontiki/internal/state-machine'
+import type { LogIndex } from 'kontiki/internal/consensus/raft/index.js'
+import type {
+  DiskPort,
+  Done,
+  StoredCommands,
+} from 'kontiki/internal/consensus/state-machine/index.js'
 import type { Schedule, SimDisk } from '../disk/disk.ts'
 
 type LedgerLine = readonly [index: LogIndex, serial: number]

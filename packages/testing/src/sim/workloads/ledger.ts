@@ -4,13 +4,17 @@
  * the end, all members must have all commands, and no snapshot may copy the files.
  */
 
+import { defineDiskMachine } from 'kontiki/internal/api/machines/index.js'
 import { broken } from 'kontiki/internal/base/assert.js'
 import { concatBytes, noBytes } from 'kontiki/internal/base/bytes.js'
-import type { ClientCore, RequestResult } from 'kontiki/internal/client'
-import { defineDiskMachine } from 'kontiki/internal/library'
-import { featuresOfMachine, lostFiles, runnerOf } from 'kontiki/internal/state-machine'
-import { machinePrefix, memberMachine } from 'kontiki/internal/store-api'
-import { clientRequest } from 'kontiki/internal/wire'
+import type { ClientCore, RequestResult } from 'kontiki/internal/consensus/client/index.js'
+import {
+  featuresOfMachine,
+  lostFiles,
+  runnerOf,
+} from 'kontiki/internal/consensus/state-machine/index.js'
+import { clientRequest } from 'kontiki/internal/consensus/wire/index.js'
+import { machinePrefix, memberMachine } from 'kontiki/internal/store/open-store/index.js'
 import type { CrashKind } from '../disk/disk.ts'
 import { SimFolders } from '../disk/folders.ts'
 import { checking } from '../hosts/checks.ts'

@@ -5,10 +5,18 @@
  */
 
 import type { Random } from 'kontiki/internal/base/random.js'
-import { type ClientCore, type MembershipGoal, nextMembershipStep } from 'kontiki/internal/client'
-import { clusterExistsMarkerName } from 'kontiki/internal/member'
-import type { Milliseconds, ServerId } from 'kontiki/internal/raft'
-import type { AdminAnswer, AdminQuestion, MembersAnswer } from 'kontiki/internal/wire'
+import {
+  type ClientCore,
+  type MembershipGoal,
+  nextMembershipStep,
+} from 'kontiki/internal/consensus/client/index.js'
+import type { Milliseconds, ServerId } from 'kontiki/internal/consensus/raft/index.js'
+import { clusterExistsMarkerName } from 'kontiki/internal/consensus/storage/index.js'
+import type {
+  AdminAnswer,
+  AdminQuestion,
+  MembersAnswer,
+} from 'kontiki/internal/consensus/wire/index.js'
 import { checking } from '../hosts/checks.ts'
 import type { WorldServer } from '../hosts/server.ts'
 import type { GivenParts } from '../hosts/sim-host.ts'

@@ -4,15 +4,15 @@
  */
 
 import { utf8Encode } from 'kontiki/internal/base/bytes.js'
-import type { ClientCore, RequestResult } from 'kontiki/internal/client'
-import type { LogIndex, Milliseconds } from 'kontiki/internal/raft'
+import type { ClientCore, RequestResult } from 'kontiki/internal/consensus/client/index.js'
+import type { LogIndex, Milliseconds } from 'kontiki/internal/consensus/raft/index.js'
 import {
   decodeStoreResult,
   defaultRange,
   encodeStoreRequest,
   type StoreCommand,
   type StoreQuery,
-} from 'kontiki/internal/store'
+} from 'kontiki/internal/store/machine/index.js'
 import { type Workload, WorldPart } from '../hosts/workload.ts'
 import { HistoryRecorder } from '../world/client-observers.ts'
 import { ClientStoreView } from '../world/sim-client.ts'

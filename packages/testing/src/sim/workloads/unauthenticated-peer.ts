@@ -11,7 +11,7 @@ import {
   noBoot,
   type ServerConnection,
   type ServerIdentity,
-} from 'kontiki/internal/ports'
+} from 'kontiki/internal/consensus/ports/index.js'
 import {
   emptyConfiguration,
   entry,
@@ -20,8 +20,8 @@ import {
   type Message,
   type Milliseconds,
   type ServerId,
-} from 'kontiki/internal/raft'
-import { encodeMessage } from 'kontiki/internal/wire'
+} from 'kontiki/internal/consensus/raft/index.js'
+import { encodeMessage } from 'kontiki/internal/consensus/wire/index.js'
 import { checking } from '../hosts/checks.ts'
 import type { WorldServer } from '../hosts/server.ts'
 import type { Workload } from '../hosts/workload.ts'

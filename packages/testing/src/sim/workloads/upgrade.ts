@@ -3,8 +3,8 @@
  * Version 2 must not become active while a member runs version 1, and must be active in the end.
  */
 
-import type { HostPlan } from 'kontiki/internal/host'
-import { type ServerId, serversOf } from 'kontiki/internal/raft'
+import type { HostPlan } from 'kontiki/internal/cluster/host/index.js'
+import { type ServerId, serversOf } from 'kontiki/internal/consensus/raft/index.js'
 import { checking } from '../hosts/checks.ts'
 import type { WorldServer } from '../hosts/server.ts'
 import { type Workload, WorldPart } from '../hosts/workload.ts'

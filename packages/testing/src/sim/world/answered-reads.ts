@@ -9,7 +9,7 @@ import type {
   RaftState,
   Role,
   ServerId,
-} from 'kontiki/internal/raft'
+} from 'kontiki/internal/consensus/raft/index.js'
 import { isQuorum } from '../checkers/index.ts'
 import type { SimServer } from './machine.ts'
 import { verify } from './rules.ts'

@@ -4,11 +4,14 @@
  */
 
 import { bytesEqual } from 'kontiki/internal/base/bytes.js'
-import type { ClientEvent, RequestResult } from 'kontiki/internal/client'
-import type { Entry, LogIndex, RaftState } from 'kontiki/internal/raft'
-import { type Reply, readBarrier } from 'kontiki/internal/replica'
-import { decodeSessionCommand, type Outcome } from 'kontiki/internal/state-machine'
-import type { ClientRequestMessage, RequestOf } from 'kontiki/internal/wire'
+import type { ClientEvent, RequestResult } from 'kontiki/internal/consensus/client/index.js'
+import type { Entry, LogIndex, RaftState } from 'kontiki/internal/consensus/raft/index.js'
+import { type Reply, readBarrier } from 'kontiki/internal/consensus/replica/index.js'
+import {
+  decodeSessionCommand,
+  type Outcome,
+} from 'kontiki/internal/consensus/state-machine/index.js'
+import type { ClientRequestMessage, RequestOf } from 'kontiki/internal/consensus/wire/index.js'
 import {
   check,
   diagnose,

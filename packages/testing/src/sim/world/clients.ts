@@ -13,10 +13,28 @@ import {
   channelsOver,
   clientOptions,
   type RequestResult,
-} from 'kontiki/internal/client'
-import type { Entry, LogIndex, Message, Milliseconds, Notice } from 'kontiki/internal/raft'
-import { clientListener, type GivenServiceOptions, type Reply } from 'kontiki/internal/replica'
-import type { Outcome } from 'kontiki/internal/state-machine'
+} from 'kontiki/internal/consensus/client/index.js'
+import type {
+  Entry,
+  LogIndex,
+  Message,
+  Milliseconds,
+  Notice,
+} from 'kontiki/internal/consensus/raft/index.js'
+import {
+  clientListener,
+  type GivenServiceOptions,
+  type Reply,
+} from 'kontiki/internal/consensus/replica/index.js'
+import type { Outcome } from 'kontiki/internal/consensus/state-machine/index.js'
+import {
+  type ClientRequestMessage,
+  type Consistency,
+  clientQueryRequest,
+  clientRequest,
+  type RequestOf,
+  responseTo,
+} from 'kontiki/internal/consensus/wire/index.js'
 import {
   checkpointsFeature,
   decodeStoreResult,
@@ -26,9 +44,7 @@ import {
   type StoreResult,
   type StoreSizes,
   StoreUpkeep,
-} from 'kontiki/internal/store'
-import type { ClientRequestMessage, Consistency, RequestOf } from 'kontiki/internal/wire'
-import { clientQueryRequest, clientRequest, responseTo } from 'kontiki/internal/wire'
+} from 'kontiki/internal/store/machine/index.js'
 import { requestText } from '../../linearizability/index.ts'
 import { SimConnections, type SimProcess } from '../network/connections.ts'
 import { ClusterProcess } from '../time/process.ts'

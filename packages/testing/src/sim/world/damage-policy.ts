@@ -20,7 +20,7 @@
  *    would make half or more of the voters frail.
  */
 import type { Random } from 'kontiki/internal/base/random.js'
-import type { Configuration, ServerId } from 'kontiki/internal/raft'
+import type { Configuration, ServerId } from 'kontiki/internal/consensus/raft/index.js'
 import { isQuorum } from '../checkers/index.ts'
 import { places } from '../network/topology.ts'
 import type { SimServer } from './machine.ts'

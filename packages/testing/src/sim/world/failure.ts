@@ -3,7 +3,7 @@
  * promises to clients.
  */
 import { AssertionError } from 'kontiki/internal/base/assert.js'
-import type { Milliseconds, ServerId } from 'kontiki/internal/raft'
+import type { Milliseconds, ServerId } from 'kontiki/internal/consensus/raft/index.js'
 import { type Invariant, InvariantError } from '../checkers/index.ts'
 import { Simulation } from '../time/simulation.ts'
 import { FaultRecord } from './fault-record.ts'

@@ -2,7 +2,7 @@
  * The record of the injected faults. A check asks it whether it applies, and keeps no list of
  * faults itself: checks of safety ask `mayHaveLostData`, and deadlines count from `healthySince`.
  */
-import type { Milliseconds } from 'kontiki/internal/raft'
+import type { Milliseconds } from 'kontiki/internal/consensus/raft/index.js'
 
 interface InjectedFault {
   readonly kind: string

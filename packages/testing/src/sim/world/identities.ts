@@ -13,7 +13,7 @@ import {
   makeConfiguration,
   type RaftState,
   type ServerId,
-} from 'kontiki/internal/raft'
+} from 'kontiki/internal/consensus/raft/index.js'
 import type { SimServer } from './machine.ts'
 
 interface IncarnationStamp {

@@ -6,7 +6,7 @@
 
 import { assert } from 'kontiki/internal/base/assert.js'
 import { Random } from 'kontiki/internal/base/random.js'
-import type { Recovered } from 'kontiki/internal/ports'
+import type { Recovered } from 'kontiki/internal/consensus/ports/index.js'
 import type {
   ChangeMembership,
   Message,
@@ -14,8 +14,8 @@ import type {
   ProposalOrigin,
   RaftState,
   ServerId,
-} from 'kontiki/internal/raft'
-import { identityName, StorageError } from 'kontiki/internal/storage'
+} from 'kontiki/internal/consensus/raft/index.js'
+import { identityName, StorageError } from 'kontiki/internal/consensus/storage/index.js'
 import type { CheckedServer } from '../checkers/index.ts'
 import type { CrashKind, SimDisk } from '../disk/disk.ts'
 import { SimClock } from '../time/clock.ts'

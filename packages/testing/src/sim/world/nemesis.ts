@@ -3,7 +3,7 @@
  * and lasts for a random duration. After `stop`, no fault is injected or repaired.
  */
 import type { Random } from 'kontiki/internal/base/random.js'
-import type { Milliseconds, ServerId } from 'kontiki/internal/raft'
+import type { Milliseconds, ServerId } from 'kontiki/internal/consensus/raft/index.js'
 import type { CrashKind } from '../disk/disk.ts'
 import type { Link, SimNetwork } from '../network/messages.ts'
 import { bothWays, splitOffServer, twoGroups } from '../network/topology.ts'

@@ -2,7 +2,7 @@
  * Records the servers' messages, saves and notices for the trace and the coverage marks. Observers
  * change nothing and detect no failures; the checkers do that.
  */
-import type { SaveBatch } from 'kontiki/internal/ports'
+import type { SaveBatch } from 'kontiki/internal/consensus/ports/index.js'
 import {
   type ChangeAnswer,
   type ChangeRefusal,
@@ -17,7 +17,7 @@ import {
   type Snapshot,
   type Term,
   type TransferAnswer,
-} from 'kontiki/internal/raft'
+} from 'kontiki/internal/consensus/raft/index.js'
 import type { SendOutcome } from '../network/messages.ts'
 import type { Mark, Marks } from '../trace/coverage.ts'
 import type { Trace } from '../trace/trace.ts'

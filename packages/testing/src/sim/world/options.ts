@@ -1,6 +1,6 @@
 /** The options of a run. The seed determines all of them before the run begins; see swarm.ts. */
-import type { Milliseconds, RaftOptions } from 'kontiki/internal/raft'
-import type { SnapshotOptions } from 'kontiki/internal/replica'
+import type { Milliseconds, RaftOptions } from 'kontiki/internal/consensus/raft/index.js'
+import type { SnapshotOptions } from 'kontiki/internal/consensus/replica/index.js'
 import type { DiskOptions } from '../disk/disk.ts'
 import type { NetworkOptions } from '../network/messages.ts'
 import type { ClientsOptions } from './clients.ts'

@@ -6,11 +6,21 @@
 
 import { crc32 } from 'kontiki/internal/base/crc32.js'
 import type { Random } from 'kontiki/internal/base/random.js'
-import type { Clock, Recovered } from 'kontiki/internal/ports'
-import type { Entry, LogIndex, RaftState, ServerId, Snapshot } from 'kontiki/internal/raft'
-import { Replica } from 'kontiki/internal/replica'
-import { CommandLog, type Outcome } from 'kontiki/internal/state-machine'
-import { openSegmentedLog, type SegmentedLog, segmentName } from 'kontiki/internal/storage'
+import type { Clock, Recovered } from 'kontiki/internal/consensus/ports/index.js'
+import type {
+  Entry,
+  LogIndex,
+  RaftState,
+  ServerId,
+  Snapshot,
+} from 'kontiki/internal/consensus/raft/index.js'
+import { Replica } from 'kontiki/internal/consensus/replica/index.js'
+import { CommandLog, type Outcome } from 'kontiki/internal/consensus/state-machine/index.js'
+import {
+  openSegmentedLog,
+  type SegmentedLog,
+  segmentName,
+} from 'kontiki/internal/consensus/storage/index.js'
 import type { CrashKind } from '../disk/disk.ts'
 import { ObservedStorage } from '../disk/observed-storage.ts'
 import { DiskSession } from '../disk/session.ts'

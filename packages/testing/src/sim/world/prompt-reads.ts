@@ -1,7 +1,7 @@
 /** Sends reads of every kind in the short moments in which a wrong answer is most likely. */
-import type { Entry, Milliseconds, Term } from 'kontiki/internal/raft'
-import { readBarrier } from 'kontiki/internal/replica'
-import { clientQueryRequest } from 'kontiki/internal/wire'
+import type { Entry, Milliseconds, Term } from 'kontiki/internal/consensus/raft/index.js'
+import { readBarrier } from 'kontiki/internal/consensus/replica/index.js'
+import { clientQueryRequest } from 'kontiki/internal/consensus/wire/index.js'
 import type { SimServer } from './machine.ts'
 import type { World } from './world.ts'
 

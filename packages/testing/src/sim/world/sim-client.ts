@@ -5,8 +5,8 @@
  */
 import { latin1Decode, utf8Encode } from 'kontiki/internal/base/bytes.js'
 import type { Random } from 'kontiki/internal/base/random.js'
-import { ClientCore, channelsOver, clientOptions } from 'kontiki/internal/client'
-import type { Milliseconds } from 'kontiki/internal/raft'
+import { ClientCore, channelsOver, clientOptions } from 'kontiki/internal/consensus/client/index.js'
+import type { Milliseconds } from 'kontiki/internal/consensus/raft/index.js'
 import {
   type Condition,
   type DeleteRequest,
@@ -22,7 +22,7 @@ import {
   type StoreQuery,
   type StoreResult,
   type TransactionRequest,
-} from 'kontiki/internal/store'
+} from 'kontiki/internal/store/machine/index.js'
 import type { ClusterProcess } from '../time/process.ts'
 import { type Clients, type ClientsOptions, clientProcess } from './clients.ts'
 import type { World } from './world.ts'

@@ -5,7 +5,7 @@
  */
 import { bytesEqual, utf8Encode } from 'kontiki/internal/base/bytes.js'
 import type { Random } from 'kontiki/internal/base/random.js'
-import type { Milliseconds } from 'kontiki/internal/raft'
+import type { Milliseconds } from 'kontiki/internal/consensus/raft/index.js'
 import {
   decodeStoreResult,
   defaultRange,
@@ -18,7 +18,7 @@ import {
   type StoreResult,
   type Watch,
   type WatchRequest,
-} from 'kontiki/internal/store'
+} from 'kontiki/internal/store/machine/index.js'
 import { executeInModel, type StoreHistory, WatchCheck } from '../../linearizability/index.ts'
 import type { SimProcess } from '../network/connections.ts'
 import { longTimeoutClient } from './clients.ts'

@@ -8,7 +8,13 @@
  */
 import { utf8Encode } from 'kontiki/internal/base/bytes.js'
 import type { Random } from 'kontiki/internal/base/random.js'
-import type { Entry, LogIndex, Milliseconds, ProposalAnswer, Term } from 'kontiki/internal/raft'
+import type {
+  Entry,
+  LogIndex,
+  Milliseconds,
+  ProposalAnswer,
+  Term,
+} from 'kontiki/internal/consensus/raft/index.js'
 import { defineChecks } from '../checkers/index.ts'
 import type { Mark, Marks } from '../trace/coverage.ts'
 import { BrokenPromise } from './failure.ts'

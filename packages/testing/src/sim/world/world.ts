@@ -16,8 +16,8 @@ import {
   type Milliseconds,
   type Notice,
   type ServerId,
-} from 'kontiki/internal/raft'
-import { StorageError } from 'kontiki/internal/storage'
+} from 'kontiki/internal/consensus/raft/index.js'
+import { StorageError } from 'kontiki/internal/consensus/storage/index.js'
 import { Checkers } from '../checkers/index.ts'
 import { SimDisk } from '../disk/disk.ts'
 import type { SimConnections } from '../network/connections.ts'

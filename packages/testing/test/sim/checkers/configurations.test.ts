@@ -3,10 +3,14 @@
  * in the log, also of joint ones.
  */
 
-import { configuration, describeConfiguration, makeConfiguration } from 'kontiki/internal/raft'
+import {
+  configuration,
+  describeConfiguration,
+  makeConfiguration,
+} from 'kontiki/internal/consensus/raft/index.js'
 import { describe, expect, test } from 'vitest'
 import { configurationEntry } from '../../../../../test/harness/configurations.ts'
-import { RelayedReads } from '../../../../kontiki/src/raft/reads.ts'
+import { RelayedReads } from '../../../../kontiki/src/consensus/raft/reads.ts'
 import { InvariantError } from '../../../src/sim/checkers/index.ts'
 import { disjointQuorums, isQuorum } from '../../../src/sim/checkers/membership.ts'
 import { FakeCluster } from './cluster.ts'

@@ -1,7 +1,7 @@
 /** What is on disk, what may be sent before that, and what must be there after a crash. */
 
-import type { Recovered, SaveBatch } from 'kontiki/internal/ports'
-import type { Entry, Message } from 'kontiki/internal/raft'
+import type { Recovered, SaveBatch } from 'kontiki/internal/consensus/ports/index.js'
+import type { Entry, Message } from 'kontiki/internal/consensus/raft/index.js'
 import { describe, expect, test } from 'vitest'
 import { InvariantError } from '../../../src/sim/checkers/index.ts'
 import { command, FakeCluster, noop } from './cluster.ts'

@@ -2,7 +2,7 @@
  * The words in which the named scopes are written. Servers are named by digits, and a string such
  * as '23' stands for the servers 2 and 3.
  */
-import { replicaOptions } from 'kontiki/internal/library'
+import { replicaOptions } from 'kontiki/internal/api/calls/index.js'
 import {
   type Configuration,
   makeConfiguration,
@@ -10,7 +10,7 @@ import {
   type ReadId,
   type ServerId,
   type Term,
-} from 'kontiki/internal/raft'
+} from 'kontiki/internal/consensus/raft/index.js'
 import type { Action, Change, Packet, SimpleActionKind } from '../actions.ts'
 import type { PreparationStep, ScopeDefinition, ScopeEvent } from '../scope.ts'
 

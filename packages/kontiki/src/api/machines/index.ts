@@ -1,0 +1,22 @@
+/**
+ * State machines that programs define: `defineMachine` and `defineDiskMachine`, with the versions,
+ * snapshots and checks of their state.
+ */
+export { dateReplacementFor } from './date-use.ts'
+export { defineMachine, hasMachine, Machine, machineOf, realTime } from './define-machine.ts'
+export {
+  DefinedRunner,
+  type DiskCalls,
+  DiskMachine,
+  type DiskMachineDefinition,
+  type DiskMember,
+  type DiskSnapshot,
+  type DiskState,
+  defineDiskMachine,
+  diskCodecs,
+  logAccesses,
+  type MaybePromise,
+} from './disk-machine.ts'
+export type { CommandContext, MachineDefinition, QueryContext } from './machine-definition.ts'
+export { realStamp } from './stamps.ts'
+export { format2Feature } from './state-versions.ts'

@@ -1,0 +1,150 @@
+/** What a program passes to `defineMachine`, and its validation. */
+import { types } from 'node:util'
+import { checkNames, checkSwitch, OptionError } from '../../base/options.ts'
+import { isPlainObject } from '../../base/realms.ts'
+import type { ApplyContext } from '../../consensus/state-machine/index.ts'
+import { quoted, warnOfIgnored } from '../settings/index.ts'
+
+/** Information about a command, the same on every server. */
+export interface CommandContext extends ApplyContext {
+  /**
+   * The version that the cluster uses. It is at most that of this program, and lower until all
+   * members run a program with the new version.
+   */
+  readonly version: number
+  /**
+   * The wall-clock time: `Date.now()` of the leader that accepted the command. It can go back when
+   * the leader changes.
+   */
+  readonly dateMs: number
+  /** 16 random bytes from the leader that accepted the command, fit for a secret token. */
+  readonly seed: Uint8Array
+  /** Like `Math.random`, with numbers that follow from `seed`. They are not fit for secrets. */
+  readonly random: () => number
+}
+
+/** Information about a query. */
+export type QueryContext = Pick<CommandContext, 'version'>
+
+export type Functions<State, Context> = Readonly<
+  Record<string, (state: State, input: never, context: Context) => unknown>
+>
+
+/** The definition of a state machine; see {@link defineMachine}. */
+export interface MachineDefinition<
+  State,
+  Commands extends Functions<State, CommandContext>,
+  Queries extends Functions<State, QueryContext>,
+> {
+  /**
+   * An integer from 1. Increase it whenever an existing command or query would return another
+   * result or make another change, and compare it with `context.version` there.
+   */
+  readonly version: number
+  /**
+   * Returns the state of a new cluster. In an existing cluster, the fields that a new version adds
+   * appear when that version becomes active. Existing fields keep their values.
+   */
+  readonly state: () => State
+  /**
+   * Functions that convert an existing state, by version: `{ 2: (state) => { … } }`. Each runs
+   * once, when the cluster reaches or passes its version. It changes the state in place, or returns
+   * the new state. Like commands, they must be deterministic, and must never be changed or removed.
+   */
+  // biome-ignore lint/suspicious/noExplicitAny: the state has the type of an earlier version.
+  readonly migrate?: Readonly<Record<number, (state: any) => unknown>> | undefined
+  /**
+   * Functions that change the state. They must be deterministic, as {@link StateMachine.apply}.
+   * Never remove one: the log may contain it. It can throw {@link CommandRefused} instead.
+   */
+  readonly commands: Commands
+  /** Functions that read the state, and do not change it. */
+  readonly queries?: Queries | undefined
+  /**
+   * Returns the state in chunks, as {@link StateMachine.snapshot}. The default stores primitives,
+   * plain objects, arrays, Maps, Sets and Dates. Use this and `restore` for other values, and,
+   * with `concurrentSnapshot`, if commands must not wait while the state is encoded.
+   */
+  readonly snapshot?: ((state: State) => Iterable<Uint8Array>) | undefined
+  /** Applies to your own `snapshot`; see {@link StateMachine.concurrentSnapshot}. */
+  readonly concurrentSnapshot?: boolean | undefined
+  /** Decodes the state from the chunks of a snapshot. */
+  readonly restore?: ((chunks: Iterable<Uint8Array>) => State) | undefined
+}
+
+export type AnyDefinition<State> = MachineDefinition<
+  State,
+  Functions<State, CommandContext>,
+  Functions<State, QueryContext>
+>
+
+export function checkDefinition(definition: object): void {
+  const names = ['version', 'state', 'migrate', 'commands', 'queries', 'snapshot', 'restore']
+  checkNames('defineMachine', definition, [...names, 'concurrentSnapshot'])
+  const {
+    version,
+    state,
+    migrate = {},
+    commands,
+    queries = {},
+    snapshot,
+    restore,
+    concurrentSnapshot,
+  } = definition as AnyDefinition<unknown>
+  checkVersion(version)
+  if (typeof state !== 'function') throw new OptionError('state', 'must be a function')
+  if ((snapshot === undefined) !== (restore === undefined)) {
+    throw new OptionError('snapshot', 'and restore must be set together')
+  }
+  checkSwitch('concurrentSnapshot', concurrentSnapshot)
+  if (concurrentSnapshot === true && snapshot === undefined) {
+    throw new OptionError('concurrentSnapshot', 'needs your own snapshot and restore')
+  }
+  checkMigrations(migrate, version)
+  for (const [option, functions] of Object.entries({ commands, queries, migrate })) {
+    const given: readonly unknown[] = Object.values(functions ?? [null])
+    if (!given.every((one) => typeof one === 'function')) {
+      throw new OptionError(option, 'must be an object of functions')
+    }
+    warnOfInherited(option, functions)
+    // After its first `await`, such a function would change the state outside of the log.
+    const name = Object.entries(functions).find(([, one]) => types.isAsyncFunction(one))?.[0]
+    if (name !== undefined) {
+      throw new OptionError(
+        `${option}.${name}`,
+        'must not be async: a state machine is synchronous',
+      )
+    }
+  }
+}
+
+function checkMigrations(migrate: unknown, version: number): void {
+  if (!isPlainObject(migrate)) {
+    throw new OptionError('migrate', 'must have a function for each version: { 2: (state) => … }')
+  }
+  const wrong = Object.keys(migrate).find((key) => {
+    return !/^[1-9]\d*$/.test(key) || Number(key) < 2 || Number(key) > version
+  })
+  if (wrong === undefined) return
+  const problem = `has the key ${quoted(wrong)}, but the version is ${version}`
+  throw new OptionError('migrate', `${problem}: each key is the new version that needs the change`)
+}
+
+export function checkVersion(version: number): void {
+  if (Number.isSafeInteger(version) && version >= 1) return
+  throw new OptionError('version', `must be a whole number from 1; it is ${String(version)}`)
+}
+
+/** Warns of functions that `Object.keys` does not list, such as the methods of a class. */
+function warnOfInherited(option: string, functions: object): void {
+  const listed = Object.keys(functions)
+  const names = [functions, Object.getPrototypeOf(functions) ?? {}].flatMap(
+    Object.getOwnPropertyNames,
+  )
+  for (const name of names) {
+    if (listed.includes(name) || name in Object.prototype) continue
+    warnOfIgnored(
+      `defineMachine ignores ${quoted(name)} of ${option}: it must be an own, enumerable property`,
+    )
+  }
+}

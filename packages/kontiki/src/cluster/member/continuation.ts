@@ -1,0 +1,101 @@
+/**
+ * Chooses the first log index and revision of a cluster that is restored from old data. Earlier
+ * clusters have used the log indexes and revisions after that data: they are ids of sessions,
+ * positions of watches, and fencing tokens in other systems. See
+ * docs/decisions/0015-a-restored-backup-bootstraps-a-cluster.md.
+ */
+import type { Checksum } from '../../base/crc32.ts'
+import type { Entry, Milliseconds } from '../../consensus/raft/index.ts'
+import {
+  type Runnable,
+  SectionReader,
+  SessionMachine,
+  writeSection,
+} from '../../consensus/state-machine/index.ts'
+import {
+  readStoreSnapshot,
+  type SnapshotHeader,
+  writeStoreSnapshot,
+} from '../../store/machine/index.ts'
+
+/** The indexes to skip if the clock is wrong: enough for 115 days at 100,000 changes a second. */
+const defaultSkippedIndexes = 1e12
+
+/** The highest index at which a restored cluster may begin: half of the safe integers. */
+const continuationIndexMax = 2 ** 52 - 1
+
+/**
+ * Returns the first log index and revision of a restored cluster. `used` is the highest index or
+ * revision in the old data, and `nowMs` counts from 1970.
+ *
+ * The result is the time in microseconds. No cluster counts that fast, so it exceeds the numbers of
+ * all earlier clusters, even those restored from the same data. If the data is ahead of the clock,
+ * a clock was wrong, and the result is `used` plus a large gap.
+ */
+export function indexAfterRestore(used: number, nowMs: Milliseconds): number {
+  const now = Math.floor(nowMs * 1000)
+  return checkedContinuation(
+    now > used ? now : used + defaultSkippedIndexes + (now % defaultSkippedIndexes),
+  )
+}
+
+function checkedContinuation(continuation: number): number {
+  if (continuation <= continuationIndexMax) return continuation
+  throw new RangeError(
+    `the new cluster would continue at ${continuation}, above ${continuationIndexMax}; ` +
+      'check the clock of this machine, and --bump-revision',
+  )
+}
+
+/** Applies a snapshot and the entries after it to a new state machine, and returns its snapshot. */
+export function snapshotAfter(
+  machine: Runnable,
+  snapshot: Iterable<Uint8Array> | null,
+  entries: readonly Entry[],
+  checksum: Checksum,
+): Iterable<Uint8Array> {
+  const sessions = new SessionMachine(machine, checksum)
+  if (snapshot !== null) sessions.restore(snapshot)
+  for (const entry of entries) sessions.apply(entry)
+  return sessions.snapshot()
+}
+
+/** Returns the revision in the snapshot of a store's server. */
+export function revisionIn(snapshot: Iterable<Uint8Array>): number {
+  return storeHeaderIn(snapshot).revision
+}
+
+/** Returns the store's header in the snapshot of a store's server. */
+export function storeHeaderIn(snapshot: Iterable<Uint8Array>): SnapshotHeader {
+  const reader = new SectionReader(snapshot)
+  // Skip the first section, which holds the sessions. The store follows it.
+  for (const _ of reader.section());
+  return readStoreSnapshot(reader.section()).header
+}
+
+/**
+ * Returns the snapshot of a store's server with a higher revision. All revisions before it are
+ * compacted, so watches from an earlier cluster fail instead of missing changes.
+ */
+export function withRevision(
+  snapshot: Iterable<Uint8Array>,
+  revision: number,
+): Generator<Uint8Array, void> {
+  return withStoreHeader(snapshot, (header) => {
+    // Drop the lease checkpoints, because the leases may have been renewed since.
+    const renewed = { ...header, checkpoints: undefined }
+    return { ...renewed, revision: checkedContinuation(revision), compactRevision: revision }
+  })
+}
+
+/** Returns the snapshot of a store's server with a changed header. */
+export function* withStoreHeader(
+  snapshot: Iterable<Uint8Array>,
+  change: (header: SnapshotHeader) => SnapshotHeader,
+): Generator<Uint8Array, void> {
+  const reader = new SectionReader(snapshot)
+  yield* writeSection(reader.section())
+  const { header, entries } = readStoreSnapshot(reader.section())
+  yield* writeSection(writeStoreSnapshot(change(header), entries))
+  while (!reader.isAtEnd) yield* writeSection(reader.section())
+}

@@ -1,0 +1,339 @@
+/**
+ * Keeps a server's two replay records: the latest one, and the latest one on which the members have
+ * agreed. After a restart, it checks the replay against them before it makes new ones. It stops the
+ * server if the records of the other voters show that no majority has its state.
+ *
+ * All servers make a record at the first command of each period of the cluster's time, so that they
+ * choose the same entries under load. The last command before a pause gets a record by a timer, or
+ * when another server reports one for it.
+ */
+import { bytesEqual } from '../../base/bytes.ts'
+import { KontikiError } from '../../base/errors.ts'
+import {
+  type Entry,
+  type InstallSnapshotRequest,
+  type LogIndex,
+  leaderIdOf,
+  type Message,
+  type RaftState,
+  type ServerId,
+  serversOf,
+} from '../raft/index.ts'
+import type { Outcome, SessionMachine } from '../state-machine/index.ts'
+import { ReplayAgreement } from './replay-agreement.ts'
+import { nondeterminism, type ReplayCheck } from './replay-check.ts'
+import type { MachineDigest } from './replay-digests.ts'
+import {
+  decodeRecords,
+  encodeRecords,
+  type ReplayRecord,
+  recordedStatesMax,
+} from './replay-records.ts'
+
+/** Where a server keeps its encoded replay records. A crash may lose the latest ones. */
+export interface ReplayStorage {
+  readonly stored: Uint8Array
+  store(records: Uint8Array): void
+}
+
+interface RecorderParts {
+  readonly state: RaftState
+  readonly machine: Pick<SessionMachine, 'digest' | 'timeMs'>
+  readonly storage: ReplayStorage
+  readonly digests: () => (MachineDigest | null)[]
+  readonly watchClock: (isOn: boolean) => void
+  readonly now: () => number
+  /** Whether the state can be hashed: the server runs, and no other work uses the state. */
+  readonly isReadable: () => boolean
+  readonly send: (to: ServerId, record: ReplayRecord) => void
+  readonly warn: (code: 'REPLAY_CHANGED' | 'DIVERGED', text: string) => void
+  readonly stop: (error: Error) => void
+  readonly check: ReplayCheck
+}
+
+/** The period grows with the state, so that hashing stays below these bytes and this time. */
+const hashedPerSecond = { bytes: 128 * 1024, ms: 10 }
+
+/** A closing server waits for an agreement at most this often, and this long each time. */
+const [closingPollsMax, closingPollMs] = [40, 5]
+
+export class ReplayRecorder {
+  readonly #parts: RecorderParts
+  /** The stored records that the replay has not reached, the oldest first. */
+  #unchecked: readonly ReplayRecord[] = []
+  #stored: Uint8Array
+  #latest: ReplayRecord | null = null
+  #agreed: ReplayRecord | null = null
+  readonly #agreement: ReplayAgreement
+  readonly #replayCheck: ReplayCheck
+  /** The last entry that may have changed the state. Its index is 0 if there was none. */
+  readonly #change = { index: 0, term: 0, results: 0, timeMs: -1, appliedAt: 0 }
+  #lastApplied: LogIndex = 0
+  #ticksSinceRecord = 0
+  #periodSeconds = 1
+  /** How long the last two records took. One long time may be only a pause of the process. */
+  #hashingMs: [number, number] = [0, 0]
+  #periodRecordedAt = Number.NEGATIVE_INFINITY
+  /** The latest digests that are equal for equal states, unlike those of snapshots. */
+  #exactDigests: readonly MachineDigest[] = []
+  /** Whether new records are binding, unless the setting accepts changes. */
+  #isBinding: boolean
+  readonly #warnedCodes = new Set<string>()
+
+  constructor(parts: RecorderParts) {
+    this.#parts = parts
+    this.#replayCheck = parts.check
+    this.#agreement = new ReplayAgreement(parts.state, (key, difference) => {
+      // `StateComparison` warns about the main state machine, which has no name.
+      const name = this.#exactDigests.find((one) => one.key === key)?.name
+      if (name) this.#warnOnce('DIVERGED', `the states of ${name} ${difference}`)
+    })
+    this.#stored = parts.storage.stored
+    const { lastIndex } = parts.state.log
+    const records = decodeRecords(this.#stored)
+    this.#isBinding = records.at(-1)?.isBinding ?? true
+    // Releases up to 0.10.0 did not count a sole voter as a majority.
+    const agreement = this.#agreement.isSoleVoter && { isAgreed: true }
+    const reachable = records.filter(({ index }) => index <= lastIndex)
+    this.#keepUnchecked(reachable.map((record) => ({ ...record, ...agreement })))
+  }
+
+  /** Whether the replay has yet to pass a stored record. The server is not ready until then. */
+  get isPending(): boolean {
+    return this.#unchecked.length > 0
+  }
+
+  /** Whether replayed commands are not checked yet. Their state must not be stored or reported. */
+  get isUnchecked(): boolean {
+    return this.isPending && this.#change.index > 0
+  }
+
+  /**
+   * Returns the message that the core gets for a chunk of the leader's snapshot. Installing the
+   * snapshot would discard the log before the check, and let a changed program pass. So until the
+   * check, a chunk only announces that the entry of a record is committed, which starts the replay.
+   * That is safe, because this server has applied that entry before. The leader resends the chunk.
+   */
+  postponeSnapshot(request: InstallSnapshotRequest): Message {
+    const { from, to, term, snapshot } = request
+    const { log, currentTerm } = this.#parts.state
+    // The core does not install the snapshot in these cases.
+    if (term < currentTerm || log.matches(snapshot.lastIndex, snapshot.lastTerm)) return request
+    const record = this.#unchecked.findLast((one) => {
+      const isCovered = one.index < snapshot.lastIndex && one.term <= snapshot.lastTerm
+      return isCovered && log.matches(one.index, one.term) && this.#replayCheck.canStop(one)
+    })
+    if (record === undefined) {
+      // No replay will reach these records, and a full disk can delay the snapshot without limit.
+      this.#keepUnchecked(this.#unchecked.filter(({ index }) => index > snapshot.lastIndex))
+      return request
+    }
+    return {
+      kind: 'appendEntriesRequest',
+      from,
+      to,
+      term,
+      prevLogIndex: record.index,
+      prevLogTerm: record.term,
+      entries: [],
+      leaderCommit: record.index,
+      requestId: request.requestId,
+      isAnnouncement: true,
+    }
+  }
+
+  restored(index: LogIndex): void {
+    this.#keepUnchecked(this.#unchecked.filter((record) => record.index > index))
+    this.#lastApplied = index
+    this.#change.index = 0
+  }
+
+  /** Must be called after each entry. Throws `ReplayChanged` if the server must stop. */
+  applied({ index, term, kind }: Entry, outcome: Outcome): void {
+    const { machine, state } = this.#parts
+    const change = this.#change
+    this.#lastApplied = index
+    // A recovery from a lost majority can have replaced the entry of a record.
+    while (term > (this.#unchecked[0]?.term ?? term)) this.#keepUnchecked(this.#unchecked.slice(1))
+    const isDue = index === this.#unchecked[0]?.index
+    const isActivation = kind === 'session' && outcome.kind === 'nothing'
+    if (!('index' in outcome || isActivation || isDue)) return
+    const periodMs = 1000 * this.#periodSeconds
+    const isNewPeriod = Math.floor(machine.timeMs / periodMs) > Math.floor(change.timeMs / periodMs)
+    change.index = index
+    change.term = term
+    change.results = machine.digest
+    change.timeMs = machine.timeMs
+    change.appliedAt = state.now
+    if (isDue) this.#check(this.#unchecked[0] as ReplayRecord)
+    else if (this.#agreement.reports.has(index)) this.#record()
+    // A server that catches up passes many periods in a moment.
+    else if (isNewPeriod && state.now > this.#periodRecordedAt + periodMs / 4) {
+      this.#periodRecordedAt = state.now
+      this.#record()
+    }
+  }
+
+  /** Must be called every second. */
+  tick(): void {
+    this.#ticksSinceRecord += 1
+    // The report may have been lost.
+    if (this.#latest?.isAgreed === false && this.#ticksSinceRecord <= 4) this.#report(this.#latest)
+    const pauseSeconds = (this.#parts.now() - this.#change.appliedAt) / 1000
+    const isPaused = pauseSeconds >= this.#periodSeconds / 4
+    if (isPaused || this.#ticksSinceRecord >= 2 * this.#periodSeconds) this.#record()
+    this.#store()
+  }
+
+  /** Before a close, waits briefly for an agreement on the last command. */
+  settle(later: (ms: number, action: () => void) => unknown, done: () => void): void {
+    const { state } = this.#parts
+    const { lastIndex } = state.log
+    let wanted: LogIndex | null = null
+    const poll = (pollsLeft: number): void => {
+      if (wanted === null && this.#lastApplied >= lastIndex && this.#parts.isReadable()) {
+        this.#record()
+        wanted = this.#latest?.states.size ? this.#latest.index : 0
+      }
+      const canAgree = this.#agreement.isPossible && leaderIdOf(state) !== null
+      const isSettled =
+        wanted !== null && wanted <= Math.max(this.#agreement.lastIndex, this.#agreed?.index ?? 0)
+      if ((isSettled && state.durableIndex >= lastIndex) || !canAgree || pollsLeft === 0) done()
+      else later(closingPollMs, () => poll(pollsLeft - 1))
+    }
+    poll(closingPollsMax)
+  }
+
+  /** Records the last command before the server closes. */
+  close(): void {
+    this.#record()
+    this.#store()
+  }
+
+  received(bytes: Uint8Array, from: ServerId): void {
+    const [record] = decodeRecords(bytes)
+    if (record === undefined) return
+    const own = this.#agreement.reports.get(record.index)?.get(this.#parts.state.id)
+    if (own?.isAgreed && !record.isAgreed) this.#parts.send(from, own)
+    this.#count(record, from)
+    if (record.index === this.#change.index) this.#record()
+  }
+
+  #keepUnchecked(records: readonly ReplayRecord[]): void {
+    this.#unchecked = records
+    this.#parts.watchClock(this.#replayCheck.needsClockWatch(records))
+  }
+
+  #check(before: ReplayRecord): void {
+    const now = this.#parts.digests()
+    const isSameEntry = before.term === this.#change.term
+    const problem = isSameEntry
+      ? this.#replayCheck.compare(before, this.#change.results, now)
+      : null
+    this.#keepUnchecked(this.#unchecked.slice(1))
+    if (problem === null) this.#agreement.provenIndex = before.index
+    else this.#warnOnce('REPLAY_CHANGED', problem)
+    this.#adopt(now, before.isAgreed && isSameEntry && problem === null)
+  }
+
+  #warnOnce(code: 'REPLAY_CHANGED' | 'DIVERGED', text: string): void {
+    if (!this.#warnedCodes.has(code)) this.#parts.warn(code, text)
+    this.#warnedCodes.add(code)
+  }
+
+  #record(): void {
+    if (this.isPending || this.#change.index <= (this.#latest?.index ?? 0)) return
+    const { isReadable, digests, now } = this.#parts
+    if (!isReadable()) return
+    const [startedAt, found] = [now(), digests()]
+    this.#hashingMs = [now() - startedAt, this.#hashingMs[0]]
+    this.#adopt(found, false)
+  }
+
+  /** Makes the record of the last change the latest one. */
+  #adopt(digests: readonly (MachineDigest | null)[], wasAgreed: boolean): void {
+    const known = digests.filter((one) => one !== null).slice(0, recordedStatesMax)
+    const bytes = known.reduce((sum, one) => sum + (one.bytes || 0), 0)
+    const seconds = [
+      bytes / hashedPerSecond.bytes,
+      Math.min(...this.#hashingMs) / hashedPerSecond.ms,
+    ]
+    this.#periodSeconds = 2 ** Math.ceil(Math.log2(Math.max(1, ...seconds)))
+    this.#ticksSinceRecord = 0
+    this.#exactDigests = known.filter(({ isOfSnapshot }) => !isOfSnapshot)
+    const { index, term, results } = this.#change
+    const states = new Map(known.map(({ key, digest }) => [key, digest]))
+    const { runtime, acceptsChanges } = this.#replayCheck
+    const isAgreed = wasAgreed || this.#agreement.isSoleVoter
+    const isBinding = (this.#isBinding || isAgreed) && acceptsChanges !== true
+    this.#latest = { index, term, results, states, isAgreed, isBinding, runtime }
+    if (isAgreed) this.#agree(this.#latest)
+    this.#report(this.#latest)
+    this.#count(this.#latest, this.#parts.state.id)
+  }
+
+  #report(record: ReplayRecord): void {
+    const { state, send } = this.#parts
+    for (const id of serversOf(state.configuration)) if (id !== state.id) send(id, record)
+  }
+
+  #count(record: ReplayRecord, from: ServerId): void {
+    const verdict = this.#agreement.add(record, from)
+    if (verdict === 'outvoted') this.#onOutvoted(record.index)
+    else if (verdict !== null) this.#agree(verdict)
+  }
+
+  #onOutvoted(index: LogIndex): void {
+    if ((this.#agreed?.index ?? 0) > this.#agreement.provenIndex) {
+      this.#agreed = null
+      this.#latest &&= { ...this.#latest, isAgreed: false }
+      this.#store()
+    }
+    if (this.#replayCheck.acceptsChanges === true) return
+    for (const { name, key, isProvisional } of this.#exactDigests) {
+      const against = this.#agreement.votersAgainst(index, key)
+      if (against.length === 0 || isProvisional === true) continue
+      this.#parts.stop(differentStateError(this.#parts.state.id, name, index, against))
+      return
+    }
+  }
+
+  #agree(record: ReplayRecord): void {
+    this.#isBinding = true
+    if (this.#latest?.index === record.index) this.#latest = record
+    // A state that has outgrown its digest leaves the last record that can stop a changed replay.
+    const snapshotIndex = this.#parts.state.snapshot?.lastIndex ?? 0
+    const { index = 0, states } = this.#agreed ?? {}
+    if (index <= snapshotIndex || record.states.size >= (states?.size ?? 0)) this.#agreed = record
+    this.#store()
+  }
+
+  #store(): void {
+    const { state, storage } = this.#parts
+    const [agreed, latest] = [this.#agreed, this.#latest]
+    if (this.isPending || latest === null) return
+    // A follower can apply an entry before it has saved it. No replay would reach that record.
+    if ((agreed ?? latest).index > state.durableIndex) return
+    const bytes = encodeRecords(agreed && agreed.index < latest.index ? [agreed, latest] : [latest])
+    if (bytesEqual(bytes, this.#stored)) return
+    this.#stored = bytes
+    storage.store(bytes)
+  }
+}
+
+/** It is no `DivergenceError`, whose repair discards files: all members may get this error. */
+function differentStateError(
+  id: ServerId,
+  machine: string,
+  index: LogIndex,
+  others: readonly ServerId[],
+): Error {
+  return new KontikiError(
+    'DIVERGED',
+    'unknown',
+    `server ${id} has stopped, because its state${machine && ` of ${machine}`} after entry ` +
+      `${index} differs from that of ${others.join(', ')}: the members run different rules, or ` +
+      `the program ${nondeterminism}; the data is kept, so correct the program and start it; ` +
+      'if this error recurs, see "States that differ" in docs/operations/troubleshooting.md',
+  )
+}

@@ -1,0 +1,246 @@
+/**
+ * The one interface through which a server runs its state machine. `MemoryRunner` adapts a
+ * `ByteMachine`, `DiskRunner` runs an on-disk state machine, and a router combines several runners.
+ */
+import { assert } from '../../base/assert.ts'
+import type { Steps } from '../../base/steps.ts'
+import type { GatedCommand } from './command-gate.ts'
+import type { Done } from './disk-port.ts'
+import type { DiskRunner } from './disk-runner.ts'
+import type { ActiveFeatures } from './features.ts'
+import { SnapshotError } from './session-encoding.ts'
+import type { SnapshotReads } from './snapshot-reads.ts'
+import type {
+  ApplyContext,
+  ByteMachine,
+  DiskCall,
+  MachineStats,
+  StateDigest,
+  WaitingQuery,
+} from './state-machine.ts'
+
+/** A state machine as a server accepts it. {@link runnerOf} returns its runner. */
+export type Runnable = ByteMachine | Runner
+
+/** A program's in-memory state machine, with what `withCodecs` and `defineMachine` add to it. */
+export interface ProgramMachine extends ByteMachine {
+  /** Absent if commands do not wait for the chunks of a snapshot. */
+  readonly snapshotReads?: SnapshotReads
+  readonly clockWatch?: ClockWatch
+  /**
+   * Like `digestState`, but comparable between versions of the program. Returns undefined if the
+   * snapshot must be hashed instead.
+   */
+  digestForReplay?(): ReplayDigest | null | undefined
+  /** Throws if the program does not fit the current state. Called when a server has caught up. */
+  checkProgram?(name: string): void
+}
+
+export interface ReplayDigest extends StateDigest {
+  /** Whether correct servers may differ, because the log does not have an initial state yet. */
+  readonly isProvisional?: boolean
+}
+
+/** Runs the commands of a replay while `isOn` is true, and records whether one reads the clock. */
+export interface ClockWatch {
+  isOn: boolean
+  wasRead: boolean
+  /** Identifies the runtime, whose built-in functions the commands use. */
+  runtimeId(): number
+  run<Result>(command: () => Result): Result
+  /** Runs a function that reads the whole state, to find a `new Date()` that was only stored. */
+  inspect<Result>(readState: () => Result): Result
+}
+
+/** Larger snapshots are not compared, because they are hashed in one turn of the event loop. */
+export const hashedSnapshotBytesMax: number = 1024 * 1024
+
+/** A query in progress: its steps, or a function that starts it and reports its answer later. */
+export type PendingQuery = Steps<Uint8Array> | ((done: Done<Uint8Array>) => void)
+
+/**
+ * The server's interface to any state machine. Its methods match those of {@link ByteMachine}. The
+ * defaults suit a state machine without files, watches or additional state machines.
+ */
+export abstract class Runner {
+  abstract readonly features: ActiveFeatures | undefined
+  /** Whether `stamped` adds data to commands, such as a timestamp. */
+  readonly hasStamps: boolean = true
+  /** The state machine whose states the servers compare; null if they compare only results. */
+  readonly compared: ByteMachine | null = null
+  readonly describeCommand: ByteMachine['describeCommand'] = undefined
+
+  abstract stamped(command: Uint8Array): Uint8Array
+  abstract applyInSteps(command: Uint8Array, context: ApplyContext): Steps<Uint8Array>
+  /** Prepares a query. It reads the state only once its steps or its function are run. */
+  abstract answering(query: Uint8Array, bytesMax: number): PendingQuery
+  abstract snapshot(): Iterable<Uint8Array>
+  abstract restoreInSteps(chunks: Iterable<Uint8Array>): Steps<void>
+  abstract describe(): MachineStats
+  /** Forgets all applied entries, so that the server can rebuild its state from the others. */
+  abstract reset(): void
+
+  delayQuery(_query: Uint8Array): (() => boolean) | null {
+    return null
+  }
+
+  /** Whether a query is cheap, and must not wait behind slow ones. */
+  isUrgentQuery(_query: Uint8Array): boolean {
+    return false
+  }
+
+  /** Returns null if the state machine has no watches. */
+  openWatch(_query: Uint8Array, _ready: () => void): WaitingQuery | null {
+    return null
+  }
+
+  nextSnapshotBytes(): number {
+    return 0
+  }
+
+  /**
+   * Whether every program that can replay the log can also restore a snapshot. False for a user's
+   * state machine: its snapshot format may change, so an extra snapshot could prevent a rollback.
+   */
+  hasStableSnapshots(): boolean {
+    return false
+  }
+
+  /** Whether a response holds the results of a batch of calls from one client. */
+  isSharedResponse(_response: Uint8Array): boolean {
+    return false
+  }
+
+  /** Returns the state machines that run beside this one, by their names. */
+  additionalMachines(): ReadonlyMap<string, Runner> {
+    return new Map()
+  }
+
+  /** Returns the in-memory state machines of the program by name. The main one has the name ''. */
+  programMachines(): (readonly [name: string, ProgramMachine])[] {
+    const all = [['', this] as const, ...this.additionalMachines()]
+    return all.flatMap(([name, { compared }]) => (compared ? [[name, compared] as const] : []))
+  }
+
+  /** Returns the snapshots of the additional state machines, as of this call. */
+  snapshotAdditional(): Iterable<Uint8Array>[] {
+    return []
+  }
+
+  /** Restores the snapshot of one additional state machine, after `restoreInSteps`. */
+  restoreAdditional(_section: Iterable<Uint8Array>): Steps<void> {
+    throw new SnapshotError(
+      'the snapshot has additional state machines: open it with the program that wrote it',
+    )
+  }
+
+  /** Returns the on-disk state machines by name. The main state machine has the name ''. */
+  diskRunners(): ReadonlyMap<string, DiskRunner> {
+    return new Map()
+  }
+
+  /** Returns the on-disk state machine that would execute a command now; null if none would. */
+  diskCallOf(_command: Uint8Array): DiskCall | null {
+    return null
+  }
+
+  /** Returns the gate that a client's command must pass before the log; null if there is none. */
+  gateOf(_command: Uint8Array): GatedCommand | null {
+    return null
+  }
+
+  /** Returns the bytes that send a command of the server itself to an on-disk state machine. */
+  ownCommand(_name: string, command: Uint8Array): Uint8Array {
+    return command
+  }
+}
+
+export function runnerOf(machine: Runnable): Runner {
+  return machine instanceof Runner ? machine : new MemoryRunner(machine)
+}
+
+/** Runs a state machine in memory, and supplies the optional methods that it lacks. */
+class MemoryRunner extends Runner {
+  readonly features: ActiveFeatures | undefined
+  override readonly hasStamps: boolean
+  override readonly compared: ByteMachine | null
+  override readonly describeCommand: ByteMachine['describeCommand']
+  readonly #machine: ByteMachine
+
+  constructor(machine: ByteMachine) {
+    super()
+    this.#machine = machine
+    this.features = machine.features
+    this.hasStamps = machine.stamped !== undefined
+    // Only the store has `openWatch`. Its snapshots are too large to compare between servers.
+    this.compared = machine.openWatch === undefined ? machine : null
+    this.describeCommand = machine.describeCommand
+  }
+
+  stamped(command: Uint8Array): Uint8Array {
+    return this.#machine.stamped?.(command) ?? command
+  }
+
+  applyInSteps(command: Uint8Array, context: ApplyContext): Steps<Uint8Array> {
+    const machine = this.#machine
+    return (
+      machine.applyInSteps?.(command, context) ?? inOneStep(() => machine.apply(command, context))
+    )
+  }
+
+  answering(query: Uint8Array, bytesMax: number): PendingQuery {
+    const machine = this.#machine
+    return machine.queryInSteps?.(query, bytesMax) ?? inOneStep(() => machine.query(query))
+  }
+
+  snapshot(): Iterable<Uint8Array> {
+    return this.#machine.snapshot()
+  }
+
+  restoreInSteps(chunks: Iterable<Uint8Array>): Steps<void> {
+    return this.#machine.restoreInSteps?.(chunks) ?? inOneStep(() => this.#machine.restore(chunks))
+  }
+
+  describe(): MachineStats {
+    return this.#machine.describe?.() ?? {}
+  }
+
+  reset(): void {
+    const machine: ByteMachine & Partial<Pick<Runner, 'reset'>> = this.#machine
+    assert(machine.reset !== undefined, 'only the store and defined state machines are reset')
+    machine.reset()
+  }
+
+  override delayQuery(query: Uint8Array): (() => boolean) | null {
+    return this.#machine.delayQuery?.(query) ?? null
+  }
+
+  override isUrgentQuery(query: Uint8Array): boolean {
+    const machine: ByteMachine & Partial<Pick<Runner, 'isUrgentQuery'>> = this.#machine
+    return machine.isUrgentQuery?.(query) === true
+  }
+
+  override openWatch(query: Uint8Array, ready: () => void): WaitingQuery | null {
+    return this.#machine.openWatch?.(query, ready) ?? null
+  }
+
+  override hasStableSnapshots(): boolean {
+    return (
+      (this.#machine as Partial<Pick<Runner, 'hasStableSnapshots'>>).hasStableSnapshots?.() === true
+    )
+  }
+
+  override isSharedResponse(response: Uint8Array): boolean {
+    const machine = this.#machine as Partial<Pick<Runner, 'isSharedResponse'>>
+    return machine.isSharedResponse?.(response) === true
+  }
+
+  override nextSnapshotBytes(): number {
+    return this.#machine.nextSnapshotBytes?.() ?? 0
+  }
+}
+
+// biome-ignore lint/correctness/useYield: the work has only one step.
+function* inOneStep<Result>(work: () => Result): Steps<Result> {
+  return work()
+}

@@ -1,2 +1,0 @@
-/** The deadline of one call. */
-export { Deadline } from '../calls/index.ts'

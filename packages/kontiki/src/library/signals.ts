@@ -1,2 +1,0 @@
-/** Abort signals. */
-export { onAbort, withAnySignal } from '../calls/index.ts'

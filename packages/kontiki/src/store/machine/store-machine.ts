@@ -1,0 +1,1002 @@
+/**
+ * The store: a state machine with the semantics of etcd. Keys and values are bytes. Each command
+ * that changes something gets the next revision of the whole store, and earlier revisions can be
+ * read and watched until they are compacted.
+ *
+ * `apply` accepts any bytes. An invalid command returns an error, which is the same on every
+ * server, and changes nothing.
+ *
+ * Commands and queries run in steps. The changes of a command are pending until its last change is
+ * made, and then they are published at once. A query reads the revision at which it began.
+ */
+import { concatBytes, latin1Decode, noBytes } from '../../base/bytes.ts'
+import { defineLimit } from '../../base/limits.ts'
+import { finish, Pace, type Steps, workOfBytes } from '../../base/steps.ts'
+import type { LogIndex, Milliseconds, Term } from '../../consensus/raft/index.ts'
+import {
+  ActiveFeatures,
+  AnswerTooLarge,
+  type ApplyContext,
+  type ByteMachine,
+  type Features,
+  type WaitingQuery,
+} from '../../consensus/state-machine/index.ts'
+import {
+  AccessControl,
+  accessFeature,
+  anonymous,
+  type CheckedLeases,
+  type NeededLeases,
+  type Principal,
+} from './access.ts'
+import { hasPrincipal, splitPrincipal } from './access-encoding.ts'
+import { Bookmarks, ChangesQuery } from './changes-query.ts'
+import { addToCounter, encodeCounter, refundsFeature } from './counters.ts'
+import { describeCommand } from './describe.ts'
+import { decodeStoreCommand, decodeStoreQuery } from './encoding.ts'
+import { Expiries, expiryBytes, expiryFeature } from './expiries.ts'
+import type { ExpiryClock } from './expiry-clock.ts'
+import { dataDeletionsFeature, isLockKey, isReserved, needsDataDeletions } from './internal-keys.ts'
+import { leafKeysMax } from './key-index.ts'
+import { KeySpace } from './key-space.ts'
+import { LeaderClocks } from './leader-clocks.ts'
+import { checkpointsFeature } from './lease-checkpoints.ts'
+import { attachedKeys, type Lease, Leases, visitKeys } from './leases.ts'
+import { isPlainRange, readPage, readRange, type View } from './ranges.ts'
+import { type Address, blockUnitsMax, sizeOfChange } from './records.ts'
+import {
+  type ChangesRequest,
+  type DeleteRequest,
+  etcdRulesFeature,
+  firstQuotaBytes,
+  firstRevision,
+  type IncrementRequest,
+  type KeyRange,
+  type KeyValue,
+  type ListedResult,
+  needsEtcdRules,
+  type Operation,
+  type PutOutcome,
+  type PutRequest,
+  type RangeRequest,
+  type RangeResult,
+  type StoreCommand,
+  type StoreErrorCode,
+  type StoreQuery,
+  type StoreResult,
+  type StoreStats,
+} from './requests.ts'
+import {
+  encodeInSteps,
+  encodeQueryResult,
+  encodeStoreResult,
+  hasManyItems,
+} from './result-encoding.ts'
+import { isLarge, LargeResults, minimumSizeOf, refusal, withArrays } from './results.ts'
+import { Selection } from './selection.ts'
+import { openStoreSnapshot, type SnapshotHeader, writeStoreSnapshot } from './snapshot.ts'
+import { hasTimestampPrefix, needsTimestamp, splitTimestamp } from './timestamps.ts'
+import {
+  batchResultsBytesMax,
+  decodeTransactionResults,
+  decodeTransactions,
+  encodeTransactionResults,
+  transactionBatchesFeature,
+} from './transaction-batches.ts'
+import { type Action, type Branch, decideTransaction } from './transactions.ts'
+import { Watches } from './watch.ts'
+
+/** The sizes of the store's internal structures. Tests use small sizes. */
+export interface StoreSizes {
+  readonly blockUnits: number
+  readonly leafKeys: number
+  /** The size of one answer to a remote watch. */
+  readonly changesBytes?: number
+  /** The work budget of one step; see {@link Pace}. */
+  readonly stepWork?: number
+}
+
+/**
+ * The alarm that the store is full is cleared when this fraction of the quota is free. Otherwise a
+ * full store would accept a small change now and then.
+ */
+const alarmClearShare = 0.1
+
+/** The work of changing a key, as a multiple of the work of reading one. */
+const workPerKeyChange = 6
+
+/** The estimated memory of a lease, which counts for the quota. */
+const bytesPerLease = 512
+
+/** The approximate overhead of a change in a snapshot, in addition to its key and value. */
+const snapshotEntryBytes = 12
+
+/** The most expired keys that one revision deletes. etcd's API sends a revision as one message. */
+const expiredPerRevisionMax = defineLimit('expiries.perRevisionMax', 1000, 1)
+
+const defaultSizes: StoreSizes = { blockUnits: blockUnitsMax, leafKeys: leafKeysMax }
+
+/** The features that the previous release has too, apart from that of a setting. */
+const establishedFeatures = [
+  accessFeature,
+  etcdRulesFeature,
+  expiryFeature,
+  refundsFeature,
+  transactionBatchesFeature,
+]
+
+/**
+ * Servers of different versions can be in one cluster while it is upgraded. A new command or rule
+ * needs a new name here, and has no effect until `features.active` has it. Stored logs contain
+ * commands from before each activation, which must be `malformed` in a replay too.
+ */
+const storeFeatures: Features = {
+  version: 1,
+  names: [...establishedFeatures, checkpointsFeature, dataDeletionsFeature].sort(),
+}
+
+/** The features that are active in an empty store. They never change. */
+export const initialStoreFeatures: Features = { version: 1, names: [] }
+
+type Context = Pick<ApplyContext, 'term' | 'index'>
+
+export class StoreMachine implements ByteMachine {
+  readonly features: ActiveFeatures = new ActiveFeatures(storeFeatures, [checkpointsFeature])
+  readonly access: AccessControl = new AccessControl((leaseId) => this.#leases.keysOf(leaseId))
+  readonly watches: Watches
+  /** Counts of the operations that this server has executed. Deleting a range counts once. */
+  readonly executed: { puts: number; deletions: number } = { puts: 0, deletions: 0 }
+  readonly describeCommand: typeof describeCommand = describeCommand
+  readonly #clocks = new LeaderClocks({
+    leases: () => this.#leases,
+    expiries: () => this.#expiries,
+    hasCheckpoints: () => this.features.has(checkpointsFeature),
+    commandInProgress: () => this.#statsBeforeCommand,
+  })
+  readonly expiryClock: ExpiryClock = this.#clocks.expiry
+  readonly #largeResults = new LargeResults()
+  readonly #sizes: StoreSizes
+  #keySpace: KeySpace
+  #bookmarks = new Bookmarks()
+  #leases = new Leases()
+  #expiries = new Expiries()
+  /** The timestamp of the command that is being executed, if that command has one. */
+  #commandTimestampMs: Milliseconds = 0
+  #clientUrls = new Map<string, readonly string[]>()
+  #revision = firstRevision
+  #compactRevision = -1
+  /** Size of the changes that the last compaction has released. */
+  #releasedSize = 0
+  #quotaBytes = firstQuotaBytes
+  #isFull = false
+  /** The statistics from before the command in progress; null if no command is in progress. */
+  #statsBeforeCommand: StoreStats | null = null
+  /** A setting of this server, for its status. It is not part of the state. */
+  keepsHistory = false
+
+  constructor(sizes: StoreSizes = defaultSizes) {
+    this.features.restore(initialStoreFeatures)
+    this.features.established = () => establishedFeatures
+    this.#sizes = sizes
+    this.#keySpace = new KeySpace(sizes.blockUnits, sizes.leafKeys)
+    this.watches = new Watches(this.#keySpace.records, (key) => this.#keySpace.latest(key))
+  }
+
+  /** The URLs at which clients reach each server, as far as the servers have published them. */
+  get clientUrls(): ReadonlyMap<string, readonly string[]> {
+    return this.#clientUrls
+  }
+
+  /** Iterates over the leases, oldest first. Their keys have one character for each byte. */
+  leases(): Iterable<Readonly<Pick<Lease, 'leaseId' | 'ttlSeconds' | 'keys'>>> {
+    return this.#leases.values()
+  }
+
+  /** The last timestamp that this process has applied from the log; 0 if there was none. */
+  get lastDateMs(): Milliseconds {
+    return this.#commandTimestampMs
+  }
+
+  /** Whether keys can expire, or this process has applied a timestamp. */
+  get usesWallClock(): boolean {
+    return this.#commandTimestampMs > 0 || !this.#expiries.isEmpty
+  }
+
+  /** Whether a long command is partly executed. */
+  get isExecuting(): boolean {
+    return this.#statsBeforeCommand !== null
+  }
+
+  /** Returns a client's command as it is written to the log. */
+  stamped(bytes: Uint8Array): Uint8Array {
+    const hasExpiry = this.features.has(expiryFeature)
+    return this.expiryClock.stamp(bytes, hasExpiry ? this.#commandTimestampMs : Infinity)
+  }
+
+  /** Delays a linearizable read until its expired keys are deleted. */
+  delayQuery(bytes: Uint8Array): (() => boolean) | null {
+    return this.#clocks.delayQuery(bytes)
+  }
+
+  /** @internal The renewal of a lock consists of these two queries. */
+  isUrgentQuery(bytes: Uint8Array): boolean {
+    const query = decodeStoreQuery(splitPrincipal(bytes)[1])
+    return query?.kind === 'renewLease' || (query?.kind === 'range' && query.keys.kind === 'key')
+  }
+
+  apply(bytes: Uint8Array, context: Context): Uint8Array {
+    return finish(this.applyInSteps(bytes, context))
+  }
+
+  *applyInSteps(bytes: Uint8Array, context: Context): Steps<Uint8Array> {
+    const isNamed = hasPrincipal(bytes) && this.features.has(accessFeature)
+    const [by, rest] = isNamed ? splitPrincipal(bytes) : [anonymous, bytes]
+    const command = decodeStoreCommand(rest)
+    const pace = this.#createPace()
+    let encoded: Uint8Array
+    if (command === null) encoded = yield* this.#applyTransactions(rest, by, context, pace)
+    else {
+      const result = yield* this.#resultOf(rest, command, by, context, pace)
+      encoded = hasManyItems(result)
+        ? yield* encodeInSteps(result, pace)
+        : encodeStoreResult(result)
+    }
+    return isNamed ? concatBytes([bytes.subarray(0, bytes.length - rest.length), encoded]) : encoded
+  }
+
+  /**
+   * Returns the result of a command that was too large for a message. Null if this server has not
+   * applied the command, or no longer keeps the result.
+   */
+  largeResult(index: LogIndex): ListedResult | null {
+    return this.#largeResults.at(index)
+  }
+
+  query(bytes: Uint8Array): Uint8Array {
+    return finish(this.queryInSteps(bytes, Infinity))
+  }
+
+  *queryInSteps(bytes: Uint8Array, bytesMax: number): Steps<Uint8Array> {
+    const [by, rest] = splitPrincipal(bytes)
+    const query = decodeStoreQuery(rest)
+    const result =
+      query === null
+        ? refusal('malformed')
+        : (this.#tryFastGet(query, by) ?? (yield* this.answerInSteps(query, by)))
+    const leastBytes = minimumSizeOf(result)
+    if (leastBytes > bytesMax) throw new AnswerTooLarge(leastBytes, bytesMax)
+    if (hasManyItems(result)) return yield* encodeInSteps(result, this.#createPace())
+    return encodeQueryResult(result)
+  }
+
+  /** Executes a decoded command synchronously. The result's keys and values are not copies. */
+  execute(command: StoreCommand, term: Term, by: Principal = anonymous): StoreResult {
+    return finish(withArrays(finish(this.executeInSteps(command, term, by))))
+  }
+
+  /** Executes a command in steps. No other command may begin until the last step. */
+  *executeInSteps(
+    command: StoreCommand,
+    term: Term,
+    by: Principal,
+    pace: Pace = this.#createPace(),
+  ): Steps<ListedResult> {
+    const needed = this.access.check(by, command)
+    const denial = needed instanceof Map ? yield* this.access.checkLeases(needed, pace) : needed
+    if (denial !== null) return refusal(denial)
+    switch (command.kind) {
+      case 'batch':
+        return yield* this.#putAll(command.puts, by, pace)
+      case 'increment':
+        return this.#increment(command)
+      case 'range':
+      case 'put':
+      case 'delete':
+      case 'transaction':
+      case 'revokeLease':
+        this.#statsBeforeCommand = this.describe()
+        this.#expiries.beginPending()
+        try {
+          if (command.kind === 'revokeLease') return yield* this.#revoke(command, term, pace)
+          const result = yield* this.#executeOperation(command, this.#createView(pace), true)
+          if (this.#keySpace.records.pendingCount > 1) yield* this.watches.prepare(pace)
+          this.#publish()
+          return result
+        } finally {
+          this.#statsBeforeCommand = null
+          this.#expiries.publish()
+        }
+      default:
+        return this.#executeKeyless(command, term, by)
+    }
+  }
+
+  /** Answers a query at once, and without encoding. */
+  answer(query: StoreQuery, by: Principal = anonymous): StoreResult {
+    return this.#tryFastGet(query, by) ?? finish(withArrays(finish(this.answerInSteps(query, by))))
+  }
+
+  /** Answers a query as of its first step. Call `return` if the steps are not run to their end. */
+  *answerInSteps(query: StoreQuery, by: Principal): Steps<ListedResult> {
+    const found = this.#tryFastGet(query, by)
+    if (found !== null) return found
+    const pace = this.#createPace()
+    const needed = this.access.check(by, query)
+    if (typeof needed === 'string') return refusal(needed)
+    if (query.kind === 'lease' && query.withoutKeys !== true) {
+      const reader = this.#leaseWithKeys(query.leaseId, needed, pace)
+      return yield* this.#keySpace.withHistoryKept(this.#compactRevision, reader)
+    }
+    const denial = needed === null ? null : yield* this.access.checkLeases(needed, pace)
+    if (denial !== null) return refusal(denial)
+    const revision = this.#revision
+    switch (query.kind) {
+      case 'lease':
+        return this.#clocks.describeLease(query.leaseId, revision)
+      case 'renewLease':
+        return this.#clocks.renewLease(query.leaseId, revision)
+      case 'leases':
+        return { kind: 'leases', revision, leaseIds: yield* this.#leases.ids(query.from, pace) }
+      case 'users':
+        return { kind: 'users', revision, access: this.access.withoutSecrets() }
+      case 'stats':
+        return { kind: 'stats', ...this.describe() }
+      case 'changes':
+        return yield* this.#changesQuery(query, () => {}).takeAll()
+      default: {
+        const view = this.#createView(pace)
+        const problem = query.kind === 'page' ? revisionProblem(query.revision, view) : null
+        if (problem !== null) return refusal(problem)
+        const reader: Steps<ListedResult> =
+          query.kind === 'page' ? readPage(view, query) : this.#executeOperation(query, view, false)
+        const result = yield* this.#keySpace.withHistoryKept(this.#compactRevision, reader)
+        const isDated = query.kind === 'page' && query.withExpiries && result.kind === 'range'
+        return isDated ? this.expiryClock.withExpiries(result) : result
+      }
+    }
+  }
+
+  /** Returns numbers for the status of the server. */
+  describe(): StoreStats {
+    if (this.#statsBeforeCommand !== null) return this.#statsBeforeCommand
+    const { heldBytes, currentSize } = this.#keySpace.records
+    const stats = {
+      revision: this.#revision,
+      compactRevision: this.#compactRevision,
+      keys: this.#keySpace.count,
+      leases: this.#leases.size,
+      bytes: this.#size,
+      historyBytes: this.#keySpace.records.size - this.#releasedSize - currentSize,
+      quotaBytes: this.#quotaBytes,
+      isFull: this.#isFull,
+      heldBytes,
+      ...(this.keepsHistory && { keepsHistory: true }),
+    }
+    return this.access.revision === 0 ? stats : { ...stats, accessRevision: this.access.revision }
+  }
+
+  /** Returns the first keys of a range at once, as of a revision that is not compacted. */
+  page(keys: KeyRange, revision: number, wanted: number): KeyValue[] {
+    const { records } = this.#keySpace
+    const entries: KeyValue[] = []
+    const visit = (address: Address) => entries.push(records.entry(address)) < wanted
+    if (wanted > 0) finish(this.#keySpace.scan(keys, revision, visit, false, this.#createPace()))
+    return entries
+  }
+
+  /** Frees the memory that compactions have released, without waiting for further changes. */
+  defragment(): Steps<void> {
+    const space = this.#keySpace
+    // If a snapshot has replaced this key space meanwhile, free nothing more in it.
+    return space.reclaimAll(() => (space === this.#keySpace ? this.#compactRevision : -1))
+  }
+
+  /** Returns freed memory to the system. Call it four times a second, between defragmentations. */
+  collect(): void {
+    this.#keySpace.records.collect()
+  }
+
+  /** A query for changes waits until there are some. Other queries do not wait. */
+  openWatch(bytes: Uint8Array, ready: () => void): WaitingQuery {
+    const [by, rest] = splitPrincipal(bytes)
+    const query = decodeStoreQuery(rest)
+    if (query?.kind !== 'changes')
+      return steppedQuery(this.queryInSteps(bytes, messageBytesMax), ready)
+    const changes = this.#changesQuery(query, ready)
+    return {
+      take: () => {
+        const denial = this.access.refusalOf(by, query)
+        const result = denial === null ? changes.take() : refusal(denial)
+        return result === null ? null : encodeQueryResult(result)
+      },
+      close: () => changes.close(),
+    }
+  }
+
+  /** Starts the lease timers when this server becomes leader in `term`. Null stops them. */
+  lead(term: Term | null): void {
+    this.#clocks.lead(term)
+  }
+
+  /**
+   * Returns up to `wanted` commands that revoke expired leases, and any checkpoint. On the leader,
+   * call it four times a second, and sooner while `hasLeasesDue`. Propose the commands.
+   */
+  tick(nowMs: Milliseconds, wanted: number = Infinity): StoreCommand[] {
+    this.#largeResults.tick(nowMs)
+    return this.#clocks.tick(nowMs, wanted)
+  }
+
+  /** Whether the last `tick` could not examine all leases that were due. */
+  get hasLeasesDue(): boolean {
+    return this.#clocks.hasLeasesDue
+  }
+
+  nextSnapshotBytes(): number {
+    // Estimate the number of stored changes, assuming one change per revision.
+    const changes = Math.max(this.#keySpace.count, this.#revision - this.#compactRevision)
+    const size = this.#size - this.#expiries.size * (expiryBytes - snapshotEntryBytes)
+    return Math.max(0, size - changes * (sizeOfChange(0, 0) - snapshotEntryBytes))
+  }
+
+  snapshot(): Iterable<Uint8Array> {
+    const records = this.#keySpace.records.capture(this.#compactRevision)
+    return writeStoreSnapshot(this.snapshotHeader(), records)
+  }
+
+  /** Returns a copy of the state, except for the records. */
+  snapshotHeader(): SnapshotHeader {
+    const leases = [...this.#leases.values()]
+    const hasCheckpoints = this.features.has(checkpointsFeature)
+    return {
+      features: this.features.active ?? initialStoreFeatures,
+      revision: this.#revision,
+      compactRevision: this.#compactRevision,
+      leases,
+      clientUrls: new Map(this.#clientUrls),
+      quotaBytes: this.#quotaBytes,
+      isFull: this.describe().isFull,
+      access: this.features.has(accessFeature) ? this.access.capture() : undefined,
+      checkpoints: hasCheckpoints ? this.#clocks.checkpoints.capture(leases) : undefined,
+      expiries: this.features.has(expiryFeature) ? this.#expiries.capture() : undefined,
+    }
+  }
+
+  restore(chunks: Iterable<Uint8Array>): void {
+    finish(this.restoreInSteps(chunks))
+  }
+
+  /** Builds the keys and leases separately, so readers see the old state until the last step. */
+  *restoreInSteps(chunks: Iterable<Uint8Array>): Steps<void> {
+    const pace = this.#createPace()
+    const next = new StoreMachine(this.#sizes)
+    this.#clocks.isRestoring = true
+    // Throws, in the first step, if the snapshot uses a feature that this release lacks.
+    const check = (some: Features): void => new ActiveFeatures(this.features.known).restore(some)
+    const { header, entries } = yield* openStoreSnapshot(chunks, pace, check)
+    const { round = 0, seconds = [], grantRounds = [] } = header.checkpoints ?? {}
+    for (const [at, { leaseId, ttlSeconds }] of header.leases.entries()) {
+      next.#leases.add(leaseId, ttlSeconds, grantRounds[at]).checkpointSeconds = seconds[at] ?? 0
+      if (pace.spend(2)) yield
+    }
+    for (const expiry of header.expiries ?? []) {
+      next.#expiries.add(expiry)
+      if (pace.spend(4)) yield
+    }
+    for (const entry of entries) {
+      next.#append(entry, next.#keySpace.latest(entry.key))
+      if (pace.spend(2 + workOfBytes(entry.key.length + entry.value.length))) yield
+    }
+    this.#clocks.isRestoring = false
+    this.features.restore(header.features)
+    this.#keySpace = next.#keySpace
+    this.#bookmarks = new Bookmarks()
+    this.#leases = next.#leases
+    this.#expiries = next.#expiries
+    this.#clocks.checkpoints.round = round
+    this.lead(this.#clocks.leases.term)
+    this.#revision = header.revision
+    this.#compactRevision = header.compactRevision
+    this.#clientUrls = new Map(header.clientUrls)
+    this.#quotaBytes = header.quotaBytes
+    this.#isFull = header.isFull
+    this.access.restore(header.access)
+    const { records } = this.#keySpace
+    records.publish()
+    this.#releasedSize = records.sizeReleasedAt(this.#compactRevision)
+    this.watches.restored(records, this.#revision, this.#compactRevision)
+  }
+
+  /** Executes a command, or one transaction of a batch. Reads the timestamp from `entry`. */
+  *#resultOf(
+    entry: Uint8Array,
+    command: StoreCommand,
+    by: Principal,
+    { term, index }: Context,
+    pace: Pace,
+  ): Steps<ListedResult> {
+    // Release 0.10.0 cannot decode such a command, so its timestamp must expire no keys.
+    if (needsDataDeletions(command) && !this.features.has(dataDeletionsFeature)) {
+      return refusal('malformed')
+    }
+    const isValid = hasTimestampPrefix(entry)
+      ? yield* this.#applyTimestamp(entry, command)
+      : !needsTimestamp(command)
+    if (!isValid || !this.#areFeaturesActive(command)) return refusal('malformed')
+    const result =
+      this.#tryFastPut(command, by) ?? (yield* this.executeInSteps(command, term, by, pace))
+    if (!isLarge(result)) return result
+    this.#largeResults.add(index, result)
+    return { kind: 'large', revision: this.#revision, index }
+  }
+
+  isSharedResponse(response: Uint8Array): boolean {
+    return decodeTransactionResults(response) !== null
+  }
+
+  /** Executes the transactions of a batch in order. Returns `malformed` if `entry` is no batch. */
+  *#applyTransactions(
+    entry: Uint8Array,
+    by: Principal,
+    context: Context,
+    pace: Pace,
+  ): Steps<Uint8Array> {
+    const transactions = decodeTransactions(entry)
+    if (transactions === null || !this.features.has(transactionBatchesFeature)) {
+      return encodeStoreResult(refusal('malformed'))
+    }
+    const denial = this.access.refusalOf(by, 'user')
+    if (denial !== null) return encodeStoreResult(refusal(denial))
+    const results: Uint8Array[] = []
+    let size = 0
+    for (const bytes of transactions) {
+      const command = decodeStoreCommand(bytes)
+      const result =
+        command?.kind === 'transaction'
+          ? yield* this.#resultOf(entry, command, by, context, pace)
+          : refusal('malformed')
+      const encoded = hasManyItems(result)
+        ? yield* encodeInSteps(result, pace)
+        : encodeStoreResult(result)
+      results.push(encoded)
+      size += encoded.length
+      // Also stop after a `large` result, because a server retains only one of them per log entry.
+      if (size > batchResultsBytesMax || result.kind === 'large') break
+    }
+    return encodeTransactionResults(results)
+  }
+
+  #areFeaturesActive(command: StoreCommand): boolean {
+    if (command.kind === 'checkpoint') return this.features.has(checkpointsFeature)
+    return !needsEtcdRules(command) || this.features.has(etcdRulesFeature)
+  }
+
+  #createPace(): Pace {
+    return new Pace(this.#sizes.stepWork)
+  }
+
+  #createView(pace: Pace): View {
+    const [space, revision, compactRevision] = [
+      this.#keySpace,
+      this.#revision,
+      this.#compactRevision,
+    ]
+    return {
+      space,
+      revision,
+      compactRevision,
+      keys: this.#statsBeforeCommand?.keys ?? space.count,
+      pace,
+    }
+  }
+
+  #changesQuery(query: ChangesRequest, ready: () => void): ChangesQuery {
+    const { watches } = this
+    const parts = { watches, pace: this.#createPace(), bytesMax: this.#sizes.changesBytes }
+    return new ChangesQuery({ ...parts, bookmarks: () => this.#bookmarks }, query, ready)
+  }
+
+  /* The most frequent requests need no steps. */
+
+  /** Executes a put. Returns null for another command, or if a lease's keys must be checked. */
+  #tryFastPut(command: StoreCommand, by: Principal): StoreResult | null {
+    if (command.kind !== 'put') return null
+    const denial = this.access.check(by, command)
+    if (denial === null) return this.#putAndPublish(command)
+    return denial instanceof Map ? null : refusal(denial)
+  }
+
+  #putAndPublish(put: PutRequest): StoreResult {
+    const problem = this.#putProblem(put)
+    if (problem !== null) return refusal(problem)
+    if (!this.#hasSpaceFor(this.#sizeOf(put))) return refusal('noSpace')
+    const result = this.#put(put)
+    this.#publish()
+    return result
+  }
+
+  /** Reads the current value of one key. Returns null for any other query. */
+  #tryFastGet(query: StoreQuery, by: Principal): StoreResult | null {
+    if (query.kind !== 'range' || query.keys.kind !== 'key' || !isPlainCurrentRead(query))
+      return null
+    if (this.access.check(by, query) !== null) return null
+    const revision = this.#revision
+    const result = this.#rangeOf(this.#keySpace.published(query.keys.key, revision), revision)
+    return query.withExpiries ? this.expiryClock.withExpiries(result) : result
+  }
+
+  /** Executes a put, or a plain read or deletion of one key, without steps. Otherwise null. */
+  #tryFastAction(part: Action | Branch): StoreResult | null {
+    if (part.kind === 'put') return this.#put(part)
+    if (part.kind === 'branch' || part.keys.kind !== 'key') return null
+    if (part.kind === 'range' ? !isPlainCurrentRead(part) : part.withPrevious) return null
+    if (part.kind === 'delete' && part.onlyData) return null
+    const current = this.#keySpace.existing(this.#keySpace.latest(part.keys.key))
+    if (part.kind === 'range') return this.#rangeOf(current, this.#commandRevision)
+    if (current !== 0) this.#deleteKey(part.keys.key, current)
+    this.executed.deletions += 1
+    return { kind: 'delete', revision: this.#commandRevision, deleted: current && 1, previous: [] }
+  }
+
+  #rangeOf(address: Address, revision: number): RangeResult {
+    const entries = address === 0 ? [] : [this.#keySpace.records.entry(address)]
+    return { kind: 'range', revision, entries, count: entries.length, more: false }
+  }
+
+  /* Commands. */
+
+  *#putAll(puts: readonly PutRequest[], by: Principal, pace: Pace): Steps<StoreResult> {
+    const outcomes: PutOutcome[] = []
+    let checked: CheckedLeases | undefined
+    const { records } = this.#keySpace
+    let size = records.size
+    for (const put of puts) {
+      // Count the bytes written: a put that keeps its value copies far more than its own size.
+      if (pace.spend(workOfBytes(records.size - size))) yield
+      size = records.size
+      let denial = this.access.check(by, put)
+      if (denial instanceof Map) {
+        checked ??= new Map()
+        denial = yield* this.access.checkLeases(denial, pace, checked)
+      }
+      const result = denial === null ? this.#putAndPublish(put) : refusal(denial)
+      outcomes.push(result.kind === 'error' ? result.code : result.revision)
+    }
+    return { kind: 'batch', revision: this.#revision, outcomes }
+  }
+
+  #increment({ key, by, ttlMs, ifExists }: IncrementRequest): StoreResult {
+    const current = this.#keySpace.existing(this.#keySpace.latest(key))
+    if (current === 0 && ifExists) return refusal('keyNotFound')
+    const sum = addToCounter(current === 0 ? null : this.#keySpace.records.entry(current).value, by)
+    if (typeof sum === 'string') return refusal(sum)
+    const end = current === 0 ? { leaseId: 0n, ...(ttlMs && { ttlMs }) } : { leaseId: null }
+    const value = encodeCounter(sum)
+    const result = this.#putAndPublish({ kind: 'put', key, value, withPrevious: false, ...end })
+    return result.kind === 'error' ? result : { kind: 'sum', revision: result.revision, sum }
+  }
+
+  /**
+   * Deletes all keys that have expired at the timestamp of a command, so that the command cannot
+   * see them. Returns false if the command has no valid timestamp, or if its feature is not active
+   * yet.
+   */
+  *#applyTimestamp(bytes: Uint8Array, command: StoreCommand): Steps<boolean> {
+    const [dateMs] = splitTimestamp(bytes)
+    if (dateMs === null) return false
+    // Before `refunds`, an entry with `ifExists` was undecodable, and so has expired no keys.
+    const isRefund = command.kind === 'increment' && command.ifExists
+    const feature = isRefund && this.features.has(expiryFeature) ? refundsFeature : expiryFeature
+    if (!this.features.has(feature)) return false
+    this.#commandTimestampMs = dateMs
+    if (this.#expiries.nextDateMs > dateMs) return true
+    const pace = this.#createPace()
+    this.#clocks.isExpiring = true
+    try {
+      while (this.#expiries.nextDateMs <= dateMs) yield* this.#expireOverdueKeys(dateMs, pace)
+    } finally {
+      this.#clocks.isExpiring = false
+      this.#statsBeforeCommand = null
+    }
+    return true
+  }
+
+  /** Deletes the earliest overdue keys, as one revision. */
+  *#expireOverdueKeys(dateMs: Milliseconds, pace: Pace): Steps<void> {
+    this.#statsBeforeCommand = this.describe()
+    this.#expiries.beginPending()
+    for (let left = expiredPerRevisionMax(); left > 0; left--) {
+      const key = this.#expiries.takeOverdue(dateMs)
+      if (key === null) break
+      this.#append(this.#deletionOf(key), this.#keySpace.latest(key))
+      if (pace.spend(2 * workPerKeyChange + workOfBytes(key.length))) yield
+    }
+    if (this.#keySpace.records.pendingCount > 1) yield* this.watches.prepare(pace)
+    this.#statsBeforeCommand = null
+    this.#expiries.publish()
+    this.#clearAlarmIfFree()
+    this.#publish()
+  }
+
+  *#revoke(
+    command: StoreCommand & { kind: 'revokeLease' },
+    term: Term,
+    pace: Pace,
+  ): Steps<StoreResult> {
+    const lease = this.#leases.get(command.leaseId)
+    if (lease === undefined) return refusal('leaseNotFound')
+    if (command.term !== null && command.term !== term) return refusal('notLeader')
+    const { records } = this.#keySpace
+    yield* visitKeys(lease, this.#keySpace, this.#revision, pace, (address) => {
+      const key = records.key(address)
+      // Bypass `#append`: the lease's set of keys need not be updated, as the lease is deleted.
+      this.#keySpace.append(this.#deletionOf(key), address)
+      pace.add(workPerKeyChange + workOfBytes(key.length))
+    })
+    if (records.pendingCount > 1) yield* this.watches.prepare(pace)
+    this.#leases.delete(lease)
+    this.#clocks.leases.ended(lease)
+    this.#clearAlarmIfFree()
+    this.#publish()
+    return this.#doneResult()
+  }
+
+  /** Executes a command that changes no key. */
+  #executeKeyless(
+    command: Exclude<StoreCommand, Operation | { kind: 'batch' | 'increment' | 'revokeLease' }>,
+    term: Term,
+    by: Principal,
+  ): StoreResult {
+    switch (command.kind) {
+      case 'compact':
+        if (command.revision <= this.#compactRevision) return refusal('compacted')
+        if (command.revision > this.#revision) return refusal('futureRevision')
+        this.#compactRevision = command.revision
+        this.#releasedSize = this.#keySpace.records.sizeReleasedAt(command.revision)
+        this.#clearAlarmIfFree()
+        this.watches.compacted(command.revision)
+        return this.#doneResult()
+      case 'grantLease': {
+        const { leaseId, ttlSeconds } = command
+        // 0n means that a key has no lease.
+        if (leaseId === 0n) return refusal('malformed')
+        if (this.#leases.get(leaseId) !== undefined) return refusal('leaseExists')
+        if (!this.#hasSpaceFor(bytesPerLease)) return refusal('noSpace')
+        this.#clocks.leases.granted(
+          this.#leases.add(leaseId, ttlSeconds, this.#clocks.checkpoints.round),
+        )
+        return this.#doneResult()
+      }
+      case 'checkpoint':
+        this.#clocks.checkpoints.apply(command, term, this.#leases)
+        return this.#doneResult()
+      case 'access': {
+        if (!this.features.has(accessFeature)) return refusal('malformed')
+        const problem = this.access.change(command.change, by)
+        return problem === null ? this.#doneResult() : refusal(problem)
+      }
+      case 'expire':
+        return this.#doneResult()
+      case 'setQuota':
+        this.#quotaBytes = command.quotaBytes
+        this.#clearAlarmIfFree()
+        return this.#doneResult()
+      case 'setAlarm':
+        this.#isFull = command.isFull
+        return this.#doneResult()
+      case 'publish':
+        this.#clientUrls.set(command.serverId, command.urls)
+        return this.#doneResult()
+    }
+  }
+
+  /** Makes the pending changes visible, as the next revision. */
+  #publish(): void {
+    const { records } = this.#keySpace
+    const firstChange = records.firstPending
+    if (firstChange === 0) return
+    this.#revision += 1
+    records.publish()
+    this.watches.changed(firstChange, this.#revision)
+    this.#keySpace.reclaim(this.#compactRevision)
+  }
+
+  /* Leases. */
+
+  /** Describes a lease with its keys, and checks the permission for exactly those keys. */
+  *#leaseWithKeys(leaseId: bigint, needed: NeededLeases | null, pace: Pace): Steps<StoreResult> {
+    const lease = this.#leases.get(leaseId)
+    const result = this.#clocks.describeLease(leaseId, this.#revision)
+    if (lease === undefined || result.kind !== 'lease') return result
+    const keys = yield* attachedKeys(lease, this.#keySpace.records, pace)
+    const denial = needed && (yield* this.access.checkLeases(needed, pace, new Map(), () => keys))
+    return denial === null ? { ...result, keys } : refusal(denial)
+  }
+
+  /* Ranges, puts, deletions and transactions. */
+
+  /** Executes an operation or a transaction. All checks come before the first change. */
+  *#executeOperation(operation: Operation, view: View, isCommand: boolean): Steps<ListedResult> {
+    const isAlone = operation.kind !== 'transaction'
+    const actions: Action[] = isAlone ? [operation] : []
+    const part = isAlone ? operation : yield* decideTransaction(view, operation, actions)
+    if (typeof part === 'string') return refusal(part)
+    let size = 0
+    for (const action of actions) {
+      const problem = this.#problemOf(action, view)
+      if (problem !== null) return refusal(problem)
+      if (action.kind === 'put') size += this.#sizeOf(action)
+      if (view.pace.spend(1)) yield
+    }
+    if (!this.#hasSpaceFor(size)) return refusal('noSpace')
+    return yield* this.#executeAction(part, view, isCommand)
+  }
+
+  /** Size of the keys, the values, their history, the leases and the expiries. */
+  get #size(): number {
+    const ends = bytesPerLease * this.#leases.size + this.#expiries.bytes
+    return this.#keySpace.records.size - this.#releasedSize + ends
+  }
+
+  /**
+   * Whether a change fits into the quota. Deletions always do. If a change does not fit, the alarm
+   * is raised, and all such changes are refused until some space is free.
+   */
+  #hasSpaceFor(size: number): boolean {
+    if (size === 0) return true
+    const share = this.#isFull ? 1 - alarmClearShare : 1
+    this.#isFull = this.#size + size > share * this.#quotaBytes
+    return !this.#isFull
+  }
+
+  /** Clears the full-store alarm as soon as there is space, since load balancers react to it. */
+  #clearAlarmIfFree(): void {
+    this.#isFull &&= this.#size > (1 - alarmClearShare) * this.#quotaBytes
+  }
+
+  /** Returns the maximum number of bytes that a put adds to the store's size. */
+  #sizeOf({ key, value, ttlMs }: PutRequest): number {
+    const expiry = ttlMs === undefined ? 0 : expiryBytes + key.length
+    return sizeOfChange(key.length, (value ?? this.#valueOf(key)).length) + expiry
+  }
+
+  #valueOf(key: Uint8Array): Uint8Array {
+    const current = this.#keySpace.existing(this.#keySpace.latest(key))
+    return current === 0 ? noBytes : this.#keySpace.records.entry(current).value
+  }
+
+  #problemOf(action: Action, view: View): StoreErrorCode | null {
+    if (action.kind === 'put') return this.#putProblem(action)
+    if (action.kind === 'delete') return null
+    return revisionProblem(action.negativeRevision ?? action.revision, view)
+  }
+
+  #putProblem({ key, value, leaseId, ttlMs }: PutRequest): StoreErrorCode | null {
+    if (ttlMs !== undefined && !this.#expiries.hasRoomFor(key)) return 'noSpace'
+    const hasLease = leaseId !== null && leaseId !== 0n
+    if (hasLease && this.#leases.get(leaseId) === undefined) return 'leaseNotFound'
+    if (value !== null && leaseId !== null) return null
+    return this.#keySpace.existing(this.#keySpace.latest(key)) === 0 ? 'keyNotFound' : null
+  }
+
+  *#executeAction(part: Action | Branch, view: View, isCommand: boolean): Steps<ListedResult> {
+    switch (part.kind) {
+      case 'range':
+        return yield* readRange(view, part, isCommand ? this.#commandRevision : view.revision)
+      case 'put': {
+        const before = view.space.records.size
+        const result = this.#put(part)
+        if (view.pace.spend(workPerKeyChange + workOfBytes(view.space.records.size - before))) yield
+        return result
+      }
+      case 'delete':
+        return yield* this.#delete(part, view.pace)
+      default: {
+        const results: ListedResult[] = []
+        for (const one of part.parts) {
+          const before = view.space.records.size
+          const result = isCommand ? this.#tryFastAction(one) : null
+          results.push(result ?? (yield* this.#executeAction(one, view, isCommand)))
+          const work = workPerKeyChange + workOfBytes(view.space.records.size - before)
+          if (result !== null && view.pace.spend(work)) yield
+        }
+        const revision = isCommand ? this.#commandRevision : view.revision
+        return { kind: 'transaction', revision, succeeded: part.succeeded, results }
+      }
+    }
+  }
+
+  *#delete({ keys, withPrevious, onlyData }: DeleteRequest, pace: Pace): Steps<ListedResult> {
+    const { records } = this.#keySpace
+    const previous = new Selection()
+    let deleted = 0
+    const visit = (address: Address): boolean => {
+      const key = records.key(address)
+      const hasLease = records.leaseId(address) !== 0n
+      if (onlyData && (isReserved(key) || (hasLease && isLockKey(records.entry(address))))) {
+        return true
+      }
+      deleted += 1
+      if (withPrevious) previous.add(records, address)
+      this.#deleteKey(key, address)
+      pace.add(workPerKeyChange + workOfBytes(key.length))
+      return true
+    }
+    yield* this.#keySpace.scan(keys, this.#revision + 1, visit, true, pace)
+    this.executed.deletions += 1
+    return { kind: 'delete', revision: this.#commandRevision, deleted, previous }
+  }
+
+  #put({ key, value, leaseId, withPrevious, ttlMs }: PutRequest): StoreResult {
+    const { records } = this.#keySpace
+    const latest = this.#keySpace.latest(key)
+    const current = this.#keySpace.existing(latest)
+    const modRevision = this.#revision + 1
+    const previous =
+      current !== 0 && (withPrevious || value === null) ? records.entry(current) : null
+    const entry: KeyValue = {
+      key,
+      value: value ?? previous?.value ?? noBytes,
+      createRevision: current === 0 ? modRevision : records.createRevision(current),
+      modRevision,
+      version: current === 0 ? 1 : records.version(current) + 1,
+      leaseId: leaseId ?? (current === 0 ? 0n : records.leaseId(current)),
+    }
+    this.#append(entry, latest)
+    if (current !== 0 && leaseId !== null) this.#expiries.delete(key)
+    if (ttlMs !== undefined) {
+      this.#expiries.add({ key: latin1Decode(key), dateMs: this.#commandTimestampMs + ttlMs })
+    }
+    this.executed.puts += 1
+    return { kind: 'put', revision: modRevision, previous: withPrevious ? previous : null }
+  }
+
+  #deleteKey(key: Uint8Array, current: Address): void {
+    this.#expiries.delete(key)
+    this.#append(this.#deletionOf(key), current)
+  }
+
+  #deletionOf(key: Uint8Array): KeyValue {
+    const modRevision = this.#revision + 1
+    return { key, value: noBytes, createRevision: 0, modRevision, version: 0, leaseId: 0n }
+  }
+
+  /** Records a change. `latest` is the key's latest record; 0 if there is none. */
+  #append(entry: KeyValue, latest: Address): void {
+    const leaseBefore = latest === 0 ? 0n : this.#keySpace.records.leaseId(latest)
+    this.#keySpace.append(entry, latest)
+    if (leaseBefore !== entry.leaseId) this.#leases.move(entry.key, leaseBefore, entry.leaseId)
+  }
+
+  /** The revision that the running command sees: one higher once it has made a change. */
+  get #commandRevision(): number {
+    return this.#keySpace.records.firstPending === 0 ? this.#revision : this.#revision + 1
+  }
+
+  #doneResult(): StoreResult {
+    return { kind: 'done', revision: this.#revision }
+  }
+}
+
+/** Whether a range asks for the current keys with their values, and for nothing else. */
+function isPlainCurrentRead(range: RangeRequest): boolean {
+  return range.revision === 0 && !range.keysOnly && isPlainRange(range)
+}
+
+function revisionProblem(revision: number, view: View): StoreErrorCode | null {
+  if (revision > view.revision) return 'futureRevision'
+  return revision !== 0 && revision < view.compactRevision ? 'compacted' : null
+}
+
+/** No answer is longer than a message. */
+const messageBytesMax = 2 * 1024 * 1024
+
+/** Wraps a long-running query, so that each call of `take` runs one of its steps. */
+function steppedQuery(steps: Steps<Uint8Array>, ready: () => void): WaitingQuery {
+  const take = (): Uint8Array | null => {
+    const step = steps.next()
+    if (step.done !== true) ready()
+    return step.value ?? null
+  }
+  return { take, close: () => steps.return(noBytes) }
+}

@@ -1,0 +1,10 @@
+/** Reads the store's changes from a revision on, for watches, channels, locks and queues. */
+export { ChangeFeeds } from './change-feeds.ts'
+export { ChangeIterator } from './change-iterator.ts'
+export { ChangeReader, type ReaderSettings, type WatchClass } from './change-reader.ts'
+export { ConnectionWatches } from './connection-watches.ts'
+export { FeedReader } from './feed-reader.ts'
+export { lazyIteration } from './interruptible.ts'
+export { LocalReader } from './local-reader.ts'
+export { RequestSlots } from './request-slots.ts'
+export { WatchStartRevisions } from './watch-start-revisions.ts'
