@@ -7,7 +7,7 @@ const machine = 'packages/kontiki/src/store/machine/store-machine.ts'
 const upkeep = 'packages/kontiki/src/store/machine/upkeep.ts'
 const backup = 'packages/kontiki/src/api/open-client/backup.ts'
 const restore = 'packages/server/src/commands/backup.ts'
-const continuation = 'packages/kontiki/src/cluster/member/continuation.ts'
+const snapshotHeader = 'packages/kontiki/src/store/machine/snapshot-header.ts'
 
 const deploys = ['packages/testing/test/machines/defined-machines.test.ts']
 const testsOfFeatures = ['packages/kontiki/test/state-machine/features.test.ts']
@@ -178,7 +178,7 @@ const backups = [
   },
   {
     name: 'revisions-used-again',
-    file: continuation,
+    file: snapshotHeader,
     replace: '{ ...renewed, revision: checkedContinuation(revision), compactRevision: revision }',
     by: 'header',
     bug: 'a restored store repeats the fencing tokens of the old cluster',

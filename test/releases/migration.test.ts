@@ -1,11 +1,9 @@
 /** A cluster of the key-value machine becomes a store, whatever data each of its servers has. */
+
 import { bytesCodec, connectStore, openAdmin, openServer, openStore } from 'kontiki'
+import { migrationCommand } from 'kontiki/internal/cluster/first-release/index.js'
 import { SessionMachine } from 'kontiki/internal/consensus/state-machine/index.js'
-import {
-  decodeStoreCommand,
-  MigratingStore,
-  migrationCommand,
-} from 'kontiki/internal/store/machine/index.js'
+import { decodeStoreCommand, MigratingStore } from 'kontiki/internal/store/machine/index.js'
 import { expect, onTestFinished, test } from 'vitest'
 import { Counter } from '../harness/machines.ts'
 import { waitFor } from '../harness/waiting.ts'

@@ -1,8 +1,9 @@
 /** The index and revision at which a cluster from old data continues. */
+
 import { expect, test } from 'vitest'
-import { indexAfterRestore } from '../../src/cluster/member/index.ts'
 import { IndexSkip } from '../../src/cluster/member/skip.ts'
 import { encodeConfiguration, entry, makeConfiguration } from '../../src/consensus/raft/index.ts'
+import { indexAfterRestore } from '../../src/consensus/state-machine/index.ts'
 
 const now = Date.UTC(2027, 0, 1)
 

@@ -1,8 +1,8 @@
 /** Keys that expire, and counters, in the store's state machine. */
+
 import { expect, test, vi } from 'vitest'
 import { utf8Encode as bytes, utf8Decode } from '../../src/base/bytes.ts'
 import { Random } from '../../src/base/random.ts'
-import { withRevision } from '../../src/cluster/member/continuation.ts'
 import {
   ActiveFeatures,
   ProgramOutdated,
@@ -24,6 +24,7 @@ import {
   type RangeResult,
   type StoreCommand,
   StoreMachine,
+  withRevision,
 } from '../../src/store/machine/index.ts'
 import { withTimestamp } from '../../src/store/machine/timestamps.ts'
 import { context, increment, Leader, one, put, stateOf } from './dated-store.ts'

@@ -1,4 +1,5 @@
 /** `kontiki restore` creates a new cluster from a backup. */
+
 import { createHmac, hash } from 'node:crypto'
 import { statfsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -10,16 +11,16 @@ import {
 } from 'kontiki/internal/api/open-client/index.js'
 import { markStore, ownName } from 'kontiki/internal/api/open-server/index.js'
 import { noSpaceText, sizeText } from 'kontiki/internal/base/space.js'
+import { backupMark } from 'kontiki/internal/cluster/member/index.js'
+import { emptyConfiguration, encodeConfiguration } from 'kontiki/internal/consensus/raft/index.js'
+import { indexAfterRestore } from 'kontiki/internal/consensus/state-machine/index.js'
+import type { ClusterRecord, SegmentedLog } from 'kontiki/internal/consensus/storage/index.js'
 import {
-  backupMark,
-  indexAfterRestore,
   revisionIn,
   storeHeaderIn,
   withRevision,
   withStoreHeader,
-} from 'kontiki/internal/cluster/member/index.js'
-import { emptyConfiguration, encodeConfiguration } from 'kontiki/internal/consensus/raft/index.js'
-import type { ClusterRecord, SegmentedLog } from 'kontiki/internal/consensus/storage/index.js'
+} from 'kontiki/internal/store/machine/index.js'
 import { serverName } from '../cli/arguments.ts'
 import { complain } from '../cli/errors.ts'
 import { bcryptCosts, EtcdSnapshot, isBcrypt, isBolt, nameOf } from '../etcd/index.ts'

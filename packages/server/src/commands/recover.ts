@@ -2,27 +2,19 @@
  * `kontiki recover`: creates a new cluster from the data of an old one that has permanently lost
  * its majority.
  */
+
 import { randomBytes } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { cp, readdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { crc32 } from 'node:zlib'
 import { Command } from 'commander'
-import {
-  hasAdditionalMachines,
-  hasMigratedStore,
-  hasStore,
-  markStore,
-} from 'kontiki/internal/api/open-server/index.js'
+import { hasMigratedStore, hasStore, markStore } from 'kontiki/internal/api/open-server/index.js'
 import { noBytes } from 'kontiki/internal/base/bytes.js'
 import { hostAndPort } from 'kontiki/internal/base/server-address.js'
 import { ReadOnlyDisk, syncPath } from 'kontiki/internal/cluster/disk/index.js'
-import {
-  indexAfterRestore,
-  machinesFolder,
-  snapshotAfter,
-  withRevision,
-} from 'kontiki/internal/cluster/member/index.js'
+import { migrationCommand } from 'kontiki/internal/cluster/first-release/index.js'
+import { machinesFolder } from 'kontiki/internal/cluster/member/index.js'
 import {
   type Configuration,
   decodeConfiguration,
@@ -33,6 +25,7 @@ import {
   makeConfiguration,
   type SnapshotPoint,
 } from 'kontiki/internal/consensus/raft/index.js'
+import { indexAfterRestore, snapshotAfter } from 'kontiki/internal/consensus/state-machine/index.js'
 import {
   committedName,
   incarnationOfLog,
@@ -40,7 +33,8 @@ import {
   snapshotContent,
   withOnlyReplayRecords,
 } from 'kontiki/internal/consensus/storage/index.js'
-import { MigratingStore, migrationCommand } from 'kontiki/internal/store/machine/index.js'
+import { MigratingStore, withRevision } from 'kontiki/internal/store/machine/index.js'
+import { hasAdditionalMachines } from 'kontiki/internal/store/open-store/index.js'
 import { addressText, serverName } from '../cli/arguments.ts'
 import { tableLines } from '../cli/output.ts'
 import { databaseName } from '../service/settings.ts'

@@ -2,11 +2,13 @@
  * The run of a cluster that has served for years. Its log index, term and revision begin just below
  * 2^31 or 2^32, where arithmetic with 32 bits goes wrong. The ids of sessions are log indexes.
  */
+
 import { crc32 } from 'kontiki/internal/base/crc32.js'
 import { Random } from 'kontiki/internal/base/random.js'
-import { snapshotAfter, withRevision } from 'kontiki/internal/cluster/member/index.js'
 import { encodeConfiguration, snapshot } from 'kontiki/internal/consensus/raft/index.js'
+import { snapshotAfter } from 'kontiki/internal/consensus/state-machine/index.js'
 import { openSegmentedLog } from 'kontiki/internal/consensus/storage/index.js'
+import { withRevision } from 'kontiki/internal/store/machine/index.js'
 import { DiskSession } from './disk/session.ts'
 import { drawOptions, type Overrides } from './swarm.ts'
 import type { TraceEvent } from './trace/trace.ts'

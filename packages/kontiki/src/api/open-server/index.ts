@@ -2,7 +2,7 @@
 export { ownName } from './discovery-options.ts'
 export { portOf } from './disk-states.ts'
 export { openDiskServer, openDiskThread } from './disk-thread.ts'
-export { hasAdditionalMachines } from './machine-kind.ts'
+export { readMachineSection } from './machine-kind.ts'
 export { hasMigratedStore, hasStore, markStore } from './machine-record.ts'
 export {
   type GuardedServer,

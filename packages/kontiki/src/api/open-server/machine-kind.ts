@@ -7,10 +7,14 @@
  */
 
 import { bytesEqual, noBytes } from '../../base/bytes.ts'
-import { decodeKvCommand, readKvSnapshot } from '../../cluster/first-release/index.ts'
+import {
+  decodeKvCommand,
+  migrationCommand,
+  readKvSnapshot,
+} from '../../cluster/first-release/index.ts'
 import { kindOfDefinition, kindOfServer, type MachineKind } from '../../cluster/host/index.ts'
+import type { StoreFormats } from '../../cluster/member/index.ts'
 import type { ReadableDisk } from '../../consensus/ports/index.ts'
-import type { Entry } from '../../consensus/raft/index.ts'
 import {
   decodeSessionCommand,
   diskFeature,
@@ -20,12 +24,6 @@ import {
   SectionReader,
 } from '../../consensus/state-machine/index.ts'
 import { inspectDirectory, snapshotContent } from '../../consensus/storage/index.ts'
-import {
-  decodeStoreCommand,
-  migrationCommand,
-  readStoreSnapshot,
-  splitPrincipal,
-} from '../../store/machine/index.ts'
 import { format2Feature } from '../machines/index.ts'
 import { crc32 } from '../settings/index.ts'
 
@@ -47,10 +45,11 @@ interface StoredMachine {
 }
 
 /**
- * Detects which kind of state machine wrote a directory, without changing it. Commands count as
- * store commands only with `mayBeStore`, because short commands of other kinds can look the same.
+ * Detects which kind of state machine wrote a directory, without changing it. Only a store has the
+ * `formats` that recognize the store's data. For other programs, that data is of kind
+ * `stateMachine`, and only the directory's files show that it belongs to a store.
  */
-export function storedMachine(disk: ReadableDisk, mayBeStore: boolean): StoredMachine {
+export function storedMachine(disk: ReadableDisk, formats?: StoreFormats): StoredMachine {
   const { log, snapshot } = inspectDirectory(disk, crc32)
   const commands: Uint8Array[] = []
   const activated: Features[] = []
@@ -71,7 +70,7 @@ export function storedMachine(disk: ReadableDisk, mayBeStore: boolean): StoredMa
   if (features !== undefined) return { kind: kindOfDefinition(features), features }
   if (point !== null) {
     if (read(countKeyValues) !== null) return { kind: 'keyValueMachine' }
-    return { kind: read(readStoreSnapshot) === null ? 'stateMachine' : 'store' }
+    return { kind: formats && read(formats.readSnapshot) ? 'store' : 'stateMachine' }
   }
   if (commands.length === 0) return { kind: null }
   // Decide by majority, because the log can also contain invalid commands that clients have sent.
@@ -79,27 +78,11 @@ export function storedMachine(disk: ReadableDisk, mayBeStore: boolean): StoredMa
     return 2 * commands.filter(test).length > commands.length
   }
   if (areMost(decodeKvCommand)) return { kind: 'keyValueMachine' }
-  const isStore = mayBeStore && areMost((command) => decodeStoreCommand(splitPrincipal(command)[1]))
-  return { kind: isStore ? 'store' : 'stateMachine' }
-}
-
-/** Whether a store's data has additional state machines, which only their program can apply. */
-export function hasAdditionalMachines(
-  snapshot: Iterable<Uint8Array> | null,
-  log: readonly Entry[],
-): boolean {
-  const stored = snapshot && readMachineSection(snapshot, readStoreSnapshot)
-  const activated = log.map(({ kind, command }) => {
-    const session = kind === 'session' ? decodeSessionCommand(command) : null
-    return session?.kind === 'activate' ? session.features : undefined
-  })
-  return [stored?.header.features, ...activated].some((features) => {
-    return features?.names.some((name) => name.startsWith('machines.'))
-  })
+  return { kind: formats && areMost(formats.isCommand) ? 'store' : 'stateMachine' }
 }
 
 /** Passes the state machine's part of a snapshot to `use`. Returns null if that throws. */
-function readMachineSection<Result>(
+export function readMachineSection<Result>(
   content: Iterable<Uint8Array>,
   use: (chunks: Iterable<Uint8Array>) => Result,
 ): Result | null {

@@ -8,7 +8,7 @@ import { join } from 'node:path'
 import { noBytes, utf8Decode, utf8Encode } from '../../base/bytes.ts'
 import { ReadOnlyDisk } from '../../cluster/disk/index.ts'
 import { isOtherDefinition, type MachineKind, machineKinds } from '../../cluster/host/index.ts'
-import type { Migration } from '../../cluster/member/index.ts'
+import type { Migration, StoreFormats } from '../../cluster/member/index.ts'
 import type { Disk, ReadableDisk } from '../../consensus/ports/index.ts'
 import {
   ActiveFeatures,
@@ -17,7 +17,6 @@ import {
   Runner,
 } from '../../consensus/state-machine/index.ts'
 import { clusterRecordName, diskFailed, StorageError } from '../../consensus/storage/index.ts'
-import { MigratingStore } from '../../store/machine/index.ts'
 import { kindOfMachine, storedMachine } from './machine-kind.ts'
 
 const recordFileName = 'machine'
@@ -50,6 +49,17 @@ interface ProgramSettings {
   readonly codecs?: { readonly command?: unknown } | undefined
 }
 
+/** What this file uses of the store's state machine. */
+interface MigratingStore {
+  readonly formats: StoreFormats
+  readonly isMigrating: boolean
+  beginAsKeyValue(): void
+}
+
+function isMigratingStore(machine: unknown): machine is MigratingStore {
+  return typeof (machine as Partial<MigratingStore>).beginAsKeyValue === 'function'
+}
+
 /** Checks and writes the file `machine` of one server. */
 export class MachineRecord implements Migration {
   readonly #kind: MachineKind
@@ -68,12 +78,16 @@ export class MachineRecord implements Migration {
     this.#hasCommandCodec = this.#kind === 'stateMachine' && codecs?.command !== undefined
     this.#knownFeatures = this.#kind === 'defineMachine' ? machine.features?.known : undefined
     const main = machine instanceof Runner && 'store' in machine ? machine.store : stateMachine
-    this.#migratingStore = main instanceof MigratingStore ? main : null
+    this.#migratingStore = isMigratingStore(main) ? main : null
     this.#kindToRecord = this.#kind
   }
 
   get isMigrated(): boolean {
     return isMigration(this.#kindToRecord)
+  }
+
+  get storeFormats(): StoreFormats | undefined {
+    return this.#migratingStore?.formats
   }
 
   get isPending(): boolean {
@@ -139,7 +153,7 @@ export class MachineRecord implements Migration {
     const isMarked = disk.list().includes(storeMarkerFileName)
     if (this.#kind === 'store' && isMigration(recorded)) return recorded
     if (this.#kind === 'store' && recorded === null && isMarked) return 'store'
-    const { kind, isMigrated, features } = storedMachine(disk, isMarked || this.#kind === 'store')
+    const { kind, isMigrated, features } = storedMachine(disk, this.storeFormats)
     if (this.#knownFeatures !== undefined && features !== undefined && kind === 'defineMachine') {
       if (isOtherDefinition(features, this.#knownFeatures)) {
         const stored = `another machine, with ${features.names.join(', ')}`
@@ -157,7 +171,7 @@ export class MachineRecord implements Migration {
     if (isMigrated === true) return migratedHere
     // A program's own state machine may wrap the key-value machine, or use the same command format.
     if (kind === 'keyValueMachine' && this.#hasCommandCodec && !isMarked) return this.#kind
-    return kind ?? (isMarked ? 'store' : null)
+    return isMarked && (kind === null || kind === 'stateMachine') ? 'store' : kind
   }
 
   #refusal(disk: ReadableDisk, stored: MachineKind): StorageError {
@@ -170,7 +184,7 @@ export class MachineRecord implements Migration {
           `if keyValueMachine wrote that data, write the word keyValueMachine into ${record}`,
         )
       }
-    } else if (stored !== 'store') {
+    } else if (stored !== 'store' || readRecordText(disk) === null) {
       remedies.push(
         `if this machine can read that data, write the word ${this.#kind} into ${record}`,
       )

@@ -352,6 +352,7 @@ class TcpServer<Command, Query, Result, Answer>
       discovery: discoveryOf(plan),
       data: withStorage(data, (storage) => this.#withSaveTiming(storage)),
       migration: data.machine,
+      storeFormats: data.machine.storeFormats,
       guard: guardOf?.(this),
       random: makeRandom(),
       checksum: crc32,

@@ -10,3 +10,4 @@ export {
   readKvSnapshot,
   writeKvSnapshot,
 } from './encoding.ts'
+export { migrationCommand } from './migration.ts'

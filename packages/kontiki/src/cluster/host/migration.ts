@@ -2,7 +2,7 @@
 
 import type { Replica } from '../../consensus/replica/index.ts'
 import { clientRequest } from '../../consensus/wire/index.ts'
-import { migrationCommand } from '../../store/machine/index.ts'
+import { migrationCommand } from '../first-release/index.ts'
 import type { HostParts } from './parts.ts'
 
 /** Proposes the migration command. Only a leader accepts it, and the host retries if it is lost. */

@@ -3,14 +3,6 @@
  * peers.
  */
 export { clusterIdOf } from './cluster-identity.ts'
-export {
-  indexAfterRestore,
-  revisionIn,
-  snapshotAfter,
-  storeHeaderIn,
-  withRevision,
-  withStoreHeader,
-} from './continuation.ts'
 export { type DataPlan, type MemberData, openData, type Start, withStorage } from './data.ts'
 export type { DataParts } from './directory.ts'
 export {
@@ -20,7 +12,7 @@ export {
   machinesFolder,
 } from './machine-folders.ts'
 export { ClusterMember } from './member.ts'
-export type { MemberParts, MemberPlan, Migration, ReleaseCheck } from './parts.ts'
+export type { MemberParts, MemberPlan, Migration, ReleaseCheck, StoreFormats } from './parts.ts'
 export {
   defaultBackoff,
   type KnownPeer,

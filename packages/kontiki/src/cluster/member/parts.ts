@@ -35,6 +35,15 @@ export interface Migration {
   join(): void
 }
 
+/** The functions on the store's stored data that a server needs. The store passes them in. */
+export interface StoreFormats {
+  isCommand(bytes: Uint8Array): boolean
+  /** Reads the state machine's section of a snapshot. Throws if it is not the store's. */
+  readSnapshot(chunks: Iterable<Uint8Array>): object
+  /** Returns the snapshot of a server with a higher revision of its store. */
+  withRevision(snapshot: Iterable<Uint8Array>, revision: number): Iterable<Uint8Array>
+}
+
 /** Finds out which release each connected peer runs. */
 export interface ReleaseCheck {
   /**
@@ -62,6 +71,8 @@ export interface MemberParts {
   /** Returns the SHA-256 of a text, in hexadecimal. */
   readonly hash: (text: string) => string
   readonly migration?: Migration
+  /** Required if the state machine is the store. */
+  readonly storeFormats?: StoreFormats | undefined
   readonly releases?: ReleaseCheck
   readonly eventLoop?: () => EventLoopStatus
   readonly measured?: () => Pick<ServerStatus, 'syncs' | 'certificateExpiresAt' | 'clock'>

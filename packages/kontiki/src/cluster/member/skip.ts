@@ -1,12 +1,13 @@
 /**
- * Skips log indexes and revisions (continuation.ts) before a server first participates in a cluster
- * that is made from old data. The commands that write the data directory cannot always do that:
+ * Skips log indexes and revisions (see `indexAfterRestore`) before a server first participates in a
+ * cluster made from old data. The commands that write the data directory cannot always do that:
  *
  * - Initial members are restored at different times, but need the same snapshot. Each restored
  *   directory's incarnation is its proposed first index, and all members skip to the highest.
  * - `kontiki recover` cannot apply a log to the state machine of another program.
  */
 
+import { assert } from '../../base/assert.ts'
 import { noBytes } from '../../base/bytes.ts'
 import type { Checksum } from '../../base/crc32.ts'
 import { isError } from '../../base/realms.ts'
@@ -27,9 +28,13 @@ import {
   replayDigests,
   watchClock,
 } from '../../consensus/replica/index.ts'
-import { type Ended, type Runnable, runnerOf } from '../../consensus/state-machine/index.ts'
+import {
+  type Ended,
+  indexAfterRestore,
+  type Runnable,
+  runnerOf,
+} from '../../consensus/state-machine/index.ts'
 import type { ClusterRecord } from '../../consensus/storage/index.ts'
-import { indexAfterRestore, withRevision } from './continuation.ts'
 import type { MemberData } from './data.ts'
 import { LogReplay } from './log-replay.ts'
 import type { MemberParts } from './parts.ts'
@@ -45,7 +50,7 @@ export function backupMark(hash: string, bump: number | null, index: number): st
 
 const backupMarkPattern = /^(\w+\+(\w+) skipped)@\d+$/
 
-interface SkipParts extends Partial<Pick<MemberParts, 'plan' | 'warn'>> {
+interface SkipParts extends Partial<Pick<MemberParts, 'plan' | 'warn' | 'storeFormats'>> {
   readonly data: MemberData
   readonly machine: Runnable
   readonly clock: Clock
@@ -125,7 +130,8 @@ export class IndexSkip {
     else {
       const content = reader.readAll()
       const point = { ...reader.snapshot, lastIndex }
-      this.#save(point, this.#skipsRevisions ? withRevision(content, lastIndex) : content, ended)
+      const raised = this.#skipsRevisions ? this.#withRevision(content, lastIndex) : content
+      this.#save(point, raised, ended)
     }
   }
 
@@ -141,7 +147,7 @@ export class IndexSkip {
       const isStore = machine.additionalMachines().size > 0
       const revision = isStore ? Number(machine.describe().revision) : 0
       const lastIndex = indexAfterRestore(Math.max(index, revision), this.#parts.clock.now())
-      const raised = isStore ? withRevision(ended.value, lastIndex) : ended.value
+      const raised = isStore ? this.#withRevision(ended.value, lastIndex) : ended.value
       this.#save({ lastIndex, lastTerm: term, configuration: command }, raised, done)
     }
     const records = decodeRecords(directory?.replayStorage.stored ?? noBytes)
@@ -158,6 +164,12 @@ export class IndexSkip {
     }
     const parts = { ...this.#parts, machine, snapshots, entries, check }
     new LogReplay({ ...parts, done: (ended) => this.#runStep(done, () => save(ended)) }).run()
+  }
+
+  #withRevision(content: Iterable<Uint8Array>, revision: number): Iterable<Uint8Array> {
+    const { storeFormats } = this.#parts
+    assert(storeFormats !== undefined, 'only a store has revisions to skip')
+    return storeFormats.withRevision(content, revision)
   }
 
   /** Replaces the log by a snapshot, as if a leader had sent it. */

@@ -25,6 +25,7 @@ export type {
   Submit,
 } from './command-gate.ts'
 export { CommandLog, entryLine, type LineSink } from './command-log.ts'
+export { checkedContinuation, indexAfterRestore, snapshotAfter } from './continuation.ts'
 export type {
   DiskBatch,
   DiskCommand,

@@ -39,7 +39,7 @@ export {
   tasksPrefix,
 } from './internal-keys.ts'
 export { checkpointsFeature } from './lease-checkpoints.ts'
-export { MigratingStore, migrationCommand } from './migrating-store.ts'
+export { MigratingStore, storeFormats } from './migrating-store.ts'
 export { quotaShares, type Shortage, shortageOf, shortageTexts } from './quota-warnings.ts'
 export { isPlainRange } from './ranges.ts'
 export {
@@ -83,6 +83,7 @@ export {
 export { decodeStoreResult, encodeInSteps, encodeStoreResult } from './result-encoding.ts'
 export { withArrays } from './results.ts'
 export { readStoreSnapshot, type SnapshotHeader, writeStoreSnapshot } from './snapshot.ts'
+export { revisionIn, storeHeaderIn, withRevision, withStoreHeader } from './snapshot-header.ts'
 export { initialStoreFeatures, StoreMachine, type StoreSizes } from './store-machine.ts'
 export { hasTimestampPrefix, needsTimestamp } from './timestamps.ts'
 export {

@@ -14,21 +14,31 @@ import {
   executeKvCommand,
   type KvEntry,
   kvSnapshotCount,
+  migrationCommand,
   readKvSnapshot,
   writeKvSnapshot,
 } from '../../cluster/first-release/index.ts'
+import type { StoreFormats } from '../../cluster/member/index.ts'
 import type { LogIndex } from '../../consensus/raft/index.ts'
 import type { ApplyContext } from '../../consensus/state-machine/index.ts'
+import { splitPrincipal } from './access-encoding.ts'
+import { decodeStoreCommand } from './encoding.ts'
 import type { KeyValue } from './requests.ts'
-import { writeStoreSnapshot } from './snapshot.ts'
+import { readStoreSnapshot, writeStoreSnapshot } from './snapshot.ts'
+import { withRevision } from './snapshot-header.ts'
 import { StoreMachine } from './store-machine.ts'
 
-/** The command that converts the keys to the store's format. Applying it again has no effect. */
-export const migrationCommand: Uint8Array = utf8Encode('migrate to the store')
+/** Lets a server recognize the store's data, and raise its revision after a restore. */
+export const storeFormats: StoreFormats = {
+  isCommand: (bytes) => decodeStoreCommand(splitPrincipal(bytes)[1]) !== null,
+  readSnapshot: readStoreSnapshot,
+  withRevision,
+}
 
 type Context = Pick<ApplyContext, 'term' | 'index'>
 
 export class MigratingStore extends StoreMachine {
+  readonly formats: StoreFormats = storeFormats
   /** The state of the key-value state machine; null after the conversion. */
   #entries: Map<string, KvEntry> | null = null
   #beginsAsKeyValue = false

@@ -29,3 +29,4 @@ export {
 } from './open-store.ts'
 export { Store } from './store.ts'
 export { machinePrefix, StoreRouter } from './store-router.ts'
+export { hasAdditionalMachines } from './stored-machines.ts'

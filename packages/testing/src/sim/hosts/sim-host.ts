@@ -2,6 +2,7 @@
  * A simulated server. Its disk outlives its processes, and each process runs the `Host` of
  * `openServer` on simulated ports. A subclass supplies the settings and the data of each start.
  */
+
 import { assert } from 'kontiki/internal/base/assert.js'
 import { crc32 } from 'kontiki/internal/base/crc32.js'
 import { Random } from 'kontiki/internal/base/random.js'
@@ -9,6 +10,7 @@ import { Host, type HostParts } from 'kontiki/internal/cluster/host/index.js'
 import { type DataPlan, type MemberData, openData } from 'kontiki/internal/cluster/member/index.js'
 import type { ServerListener } from 'kontiki/internal/consensus/ports/index.js'
 import type { Milliseconds, RaftState, ServerId } from 'kontiki/internal/consensus/raft/index.js'
+import { storeFormats } from 'kontiki/internal/store/machine/index.js'
 import { type CrashKind, type DiskOptions, SimDisk } from '../disk/disk.ts'
 import { DiskSession } from '../disk/session.ts'
 import type { SimConnections } from '../network/connections.ts'
@@ -204,6 +206,7 @@ export abstract class SimHost {
       random: random.fork('host'),
       checksum: crc32,
       hash: fakeSha256,
+      storeFormats,
       discovery: null,
       defer: (callback) => process.after(0, callback),
       repeat: (everyMs, callback) => runEvery(process, everyMs, callback),

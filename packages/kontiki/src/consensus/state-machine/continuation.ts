@@ -5,18 +5,9 @@
  * docs/decisions/0015-a-restored-backup-bootstraps-a-cluster.md.
  */
 import type { Checksum } from '../../base/crc32.ts'
-import type { Entry, Milliseconds } from '../../consensus/raft/index.ts'
-import {
-  type Runnable,
-  SectionReader,
-  SessionMachine,
-  writeSection,
-} from '../../consensus/state-machine/index.ts'
-import {
-  readStoreSnapshot,
-  type SnapshotHeader,
-  writeStoreSnapshot,
-} from '../../store/machine/index.ts'
+import type { Entry, Milliseconds } from '../raft/index.ts'
+import type { Runnable } from './runner.ts'
+import { SessionMachine } from './session-machine.ts'
 
 /** The indexes to skip if the clock is wrong: enough for 115 days at 100,000 changes a second. */
 const defaultSkippedIndexes = 1e12
@@ -39,7 +30,8 @@ export function indexAfterRestore(used: number, nowMs: Milliseconds): number {
   )
 }
 
-function checkedContinuation(continuation: number): number {
+/** Returns the first index or revision of a restored cluster. Throws if it is too high. */
+export function checkedContinuation(continuation: number): number {
   if (continuation <= continuationIndexMax) return continuation
   throw new RangeError(
     `the new cluster would continue at ${continuation}, above ${continuationIndexMax}; ` +
@@ -58,44 +50,4 @@ export function snapshotAfter(
   if (snapshot !== null) sessions.restore(snapshot)
   for (const entry of entries) sessions.apply(entry)
   return sessions.snapshot()
-}
-
-/** Returns the revision in the snapshot of a store's server. */
-export function revisionIn(snapshot: Iterable<Uint8Array>): number {
-  return storeHeaderIn(snapshot).revision
-}
-
-/** Returns the store's header in the snapshot of a store's server. */
-export function storeHeaderIn(snapshot: Iterable<Uint8Array>): SnapshotHeader {
-  const reader = new SectionReader(snapshot)
-  // Skip the first section, which holds the sessions. The store follows it.
-  for (const _ of reader.section());
-  return readStoreSnapshot(reader.section()).header
-}
-
-/**
- * Returns the snapshot of a store's server with a higher revision. All revisions before it are
- * compacted, so watches from an earlier cluster fail instead of missing changes.
- */
-export function withRevision(
-  snapshot: Iterable<Uint8Array>,
-  revision: number,
-): Generator<Uint8Array, void> {
-  return withStoreHeader(snapshot, (header) => {
-    // Drop the lease checkpoints, because the leases may have been renewed since.
-    const renewed = { ...header, checkpoints: undefined }
-    return { ...renewed, revision: checkedContinuation(revision), compactRevision: revision }
-  })
-}
-
-/** Returns the snapshot of a store's server with a changed header. */
-export function* withStoreHeader(
-  snapshot: Iterable<Uint8Array>,
-  change: (header: SnapshotHeader) => SnapshotHeader,
-): Generator<Uint8Array, void> {
-  const reader = new SectionReader(snapshot)
-  yield* writeSection(reader.section())
-  const { header, entries } = readStoreSnapshot(reader.section())
-  yield* writeSection(writeStoreSnapshot(change(header), entries))
-  while (!reader.isAtEnd) yield* writeSection(reader.section())
 }
