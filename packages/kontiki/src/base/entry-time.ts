@@ -1,6 +1,9 @@
 /**
  * Gives a command or procedure the time and the random numbers of its log entry, also through
  * `Date` and `Math.random`. Every member and every replay then gets the same values.
+ *
+ * Reading the clock is the most common way to make members differ. The replacement needs no
+ * activation, because it changes only values that already differed between them.
  */
 import { Random } from './random.ts'
 

@@ -2,8 +2,8 @@
  * Decides whether a server still has the data with which it voted and acknowledged entries. Each
  * data directory has an incarnation, a positive number, and the configuration lists the incarnation
  * that each server must have. If two servers disagree, the one with the newer committed
- * configuration is right (docs/decisions/0007-the-newer-configuration-decides.md). Connections and
- * the simulator both use these rules.
+ * configuration is right (docs/internals/safety.md#incarnations). Connections and the simulator
+ * both use these rules.
  */
 
 /** What a server reports about itself. */

@@ -1,8 +1,12 @@
 /**
  * Tokens for joining a cluster. A learner that was added with a token has an *invitation* in the
  * configuration, in the place of its incarnation. When the server presents the token, the leader
- * replaces the invitation by the server's incarnation, so the token works once
- * (docs/decisions/0020-a-join-token-is-exchanged-for-an-incarnation.md).
+ * replaces the invitation by the server's incarnation, so the token works once, whichever server
+ * leads or crashes.
+ *
+ * An invitation is 52 bits of the SHA-256 of the token's 128 random bits. A member that has read it
+ * could find a matching token with about 2^52 hashes. The incarnation is not derived from the
+ * token, or an emptied server with the token in its unit file would vote again.
  */
 
 /** Incarnations are below 2^52. Numbers from 2^52 up are invitations (hashes of join tokens). */

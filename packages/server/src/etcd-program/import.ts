@@ -2,7 +2,11 @@
  * Moves a stopped etcd cluster into Kontiki. Each member first waits to be added to a cluster, and
  * reports in its status where its etcd log ends. The voter with the most up-to-date log has every
  * committed entry (§3.6.1). It creates the cluster from its data, which the others receive as a
- * snapshot. See docs/decisions/0026-the-newest-member-of-etcd-bootstraps-the-cluster.md.
+ * snapshot.
+ *
+ * The import needs all members, because two majorities could select different ones, and create two
+ * clusters. It needs the log too, because etcd answers before it saves its database. If each member
+ * imported its own data, a majority with older databases could win the election.
  */
 import { renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'

@@ -4,6 +4,9 @@
  *
  * The page needs the token from the printed URL. Cross-origin requests are rejected. The
  * servers report their activity only while a page is open.
+ *
+ * The token follows the `#` of the URL, a part that browsers do not send by themselves. One process
+ * collects the reports of all servers, so only that process needs a port for browsers.
  */
 import { createHash, randomBytes, timingSafeEqual } from 'node:crypto'
 import { once } from 'node:events'

@@ -1,6 +1,11 @@
 /**
  * Decides whether the class `Date` is replaced while a command or procedure runs. Only that can
  * change the result of `new Date()`, but a correct program can depend on the class's identity.
+ *
+ * Replacing it for every command would give wrong results to code that tests `type === Date`, or
+ * looks the class up in a table. A `new Date()` that the search misses makes the members differ
+ * instead, which stops them. The decision cannot be learned from calls: the call that shows it has
+ * already stored the real time, and a member that starts from a snapshot has not seen it.
  */
 import type { DateReplacement } from '../../base/entry-time.ts'
 import { reachableSources } from './reachable-code.ts'

@@ -1,7 +1,16 @@
 /**
  * Format 2 of the default snapshot: the state as a flat list of objects that refer to each other by
- * number. It preserves shared objects and cycles, and needs no recursion.
- * docs/internals/snapshots.md describes it.
+ * number. It preserves shared objects and cycles, and needs no recursion. docs/internals/formats.md
+ * describes it.
+ *
+ * A restarted server must continue like the others, so a snapshot restores the state exactly, or
+ * fails. It accepts all that a client can cause with JSON, or one command could stop all snapshots.
+ * `v8.serialize` would not do: an older Node may not read its output (nodejs/node#42192), equal
+ * values can give different bytes, it silently changes classes, getters and frozen objects, and it
+ * is one recursive call that cannot run in steps.
+ *
+ * The encoding runs in steps, but three things cannot be split, and block the event loop for over
+ * 50 ms: an object with 50,000 keys, a sparse array of 100,000 elements, and a string of 10 MB.
  */
 import { defineLimit } from '../../base/limits.ts'
 import { Pace, type Steps } from '../../base/steps.ts'

@@ -1,6 +1,12 @@
 /**
  * Brings the state of a `defineMachine` to a new version: adds the new fields of `state()`, and
- * runs migrations. docs/decisions/0038-the-log-contains-the-initial-state.md has the reasons.
+ * runs migrations.
+ *
+ * The entry that activates a version contains that version's initial state. Otherwise a member that
+ * replays its log would begin with the `state()` of its current program, and one with a snapshot
+ * would descend from an earlier one. A field is new if the previous initial state lacked it: a
+ * comparison with the current state would bring back deleted fields. Fields that `state()` no
+ * longer has are kept, so that deleting a line of code deletes no data.
  */
 
 import { types } from 'node:util'

@@ -1,6 +1,11 @@
 /**
- * What a program implements for `openReplica`, and what it gets. These interfaces never change:
- * see docs/decisions/0070-a-storage-and-a-transport-of-bytes.md.
+ * What a program implements for `openReplica`, and what it gets. These interfaces never change.
+ * They handle only opaque bytes, which have their own version and checksum.
+ *
+ * No transaction spans two calls of a storage: journal.ts orders the writes so that a crash is safe
+ * anywhere. So files, IndexedDB and a key-value service all qualify. One atomic save of term, vote
+ * and entries would need transactions, and a test without crashes could not check it. The transport
+ * gives no guarantees, so each message names its sender, receiver, cluster and incarnation.
  */
 
 import type { ServerEvents } from '../../cluster/host/index.ts'

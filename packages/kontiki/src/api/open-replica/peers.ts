@@ -1,7 +1,7 @@
 /**
  * Decides which messages a member accepts, and bootstraps its cluster. The rules are those of
- * connections over TCP (docs/decisions/0006-a-new-cluster-needs-all-its-servers.md and
- * docs/decisions/0007-the-newer-configuration-decides.md), applied to each message.
+ * connections over TCP (cluster/member/bootstrap.ts and base/incarnation.ts), applied to each
+ * message.
  */
 import { bytesEqual, noBytes, utf8Decode, utf8Encode } from '../../base/bytes.ts'
 import { crc32 } from '../../base/crc32.ts'

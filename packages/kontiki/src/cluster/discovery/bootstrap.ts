@@ -1,8 +1,21 @@
 /**
  * Decides what an instance without a cluster does: join one, bootstrap one, or wait. Of all
  * instances that know of each other, only the one with the lowest incarnation bootstraps, and only
- * after all have answered. docs/decisions/0030-instances-find-each-other.md explains why that is
- * enough.
+ * after all have answered.
+ *
+ * Two instances that know of each other never both bootstrap. Assume that x lists y, and
+ * bootstraps. Then y has answered x within the last second, had no cluster then, and has the higher
+ * incarnation. It has remembered x before it answered, so it now needs an answer from x, which
+ * shows a lower incarnation or the cluster. If y restarts and forgets x, it does not bootstrap for
+ * 1.5 s. By then x has bootstrapped, or must ask again. If y is the later one and does not list x,
+ * this protects it for the 30 s in which it remembers x.
+ *
+ * So the guarantee depends on the look-up of the instance that bootstraps later. It may omit only
+ * an instance that started, or first reached an existing cluster, less than 1.5 s ago.
+ *
+ * Only answers are trusted, because any client can send a question. One instance must not bootstrap
+ * alone, as it would acknowledge writes that only one disk has. Nor may the first `size` instances
+ * that meet: seven could then make two clusters.
  */
 import type { Milliseconds } from '../../consensus/raft/index.ts'
 import type { ClusterRecord, InitialMember } from '../../consensus/storage/index.ts'

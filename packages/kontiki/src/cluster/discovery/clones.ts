@@ -2,8 +2,11 @@
  * Cloned members (clones) are running instances whose data directories are copies of one directory.
  * They have the same name and incarnation, so Raft would take them for one member. An instance
  * whose directory may be a copy is therefore held: it does not participate in its cluster until it
- * has looked for clones. docs/decisions/0043-copies-names-and-addresses.md has the reasons and the
- * limits.
+ * has looked for clones.
+ *
+ * A clone that loses before it has served stays alive, and only answers probes. If it exited, the
+ * platform would restart it until it once missed the winner, and served old data. It does not empty
+ * its directory either, because it may be the only copy with the wanted data.
  */
 import { type Configuration, type Milliseconds, serversOf } from '../../consensus/raft/index.ts'
 import {

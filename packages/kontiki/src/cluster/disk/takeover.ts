@@ -1,6 +1,20 @@
 /**
- * Takes a directory from a holder on another host, which may be dead or only paused. See
- * docs/decisions/0049-one-holder-across-hosts.md.
+ * Takes a directory from a holder on another host, which may be dead or only paused. A refused
+ * connection proves nothing about another host, Node has no `flock`, and a single instance must be
+ * able to move without an operator. No step compares two clocks:
+ *
+ * 1. Ask: write a question into the holder's record. A live holder answers, and the start fails.
+ * 2. Revoke: after 10 s without an answer, create the file `.revoked`, and remove the record.
+ * 3. Wait for two leases. The holder trusts one reading of its record for a second, and checks that
+ *    lease around each write, so it then acknowledges nothing more.
+ * 4. Fence: a paused holder may be between its check and its write, so replace the files that it
+ *    may have open by copies. Only then rename `.revoked` to `.fenced`, so that the next start
+ *    repeats an interrupted takeover.
+ *
+ * The file system must show a closed file's changes to the next host that opens it, which NFS does
+ * unless it has `nocto` or delegations. Copies do not stop one late call that uses a path. A holder
+ * without a record, as on a full disk, counts as dead if its log does not change for 10 s, and on
+ * macOS and Windows at once.
  */
 import * as fs from 'node:fs'
 import { hostname } from 'node:os'

@@ -1,7 +1,16 @@
 /**
- * On a leader: activates new features of the state machine. The reasons are in
- * docs/decisions/0014-new-features-are-activated-by-the-log.md, and for migrations in
- * docs/decisions/0050-a-migration-is-tried-at-its-entry.md.
+ * On a leader: activates new features of the state machine. In a rolling deploy, old and new
+ * programs would execute commands differently. So when all members report a feature, the leader
+ * appends an entry that activates it, and all servers change their behaviour at that index, also in
+ * a replay. It is a session entry, which clients cannot create.
+ *
+ * - Features include the names of commands, so a forgotten version does not make the states differ.
+ * - Learners and members that are down count, because they would stop when they return. Only the
+ *   first activation, before any command, and the established features need just a majority.
+ * - Kontiki's own features do not wait for a first use, which may come while a member is down.
+ * - A migration that throws at its entry stops every member. So the leader holds commands back,
+ *   applies its log, and tries the migration on a copy of exactly the state that the entry will
+ *   find. Skipping a failed migration would not do: a corrected program would run it in a replay.
  */
 import { leaderIdOf, type Term } from '../../consensus/raft/index.ts'
 import { failure, type Replica, type Reply } from '../../consensus/replica/index.ts'

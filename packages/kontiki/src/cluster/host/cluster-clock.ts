@@ -1,7 +1,11 @@
 /**
  * The wall-clock time of the cluster. Each member regularly reads the clocks of the voters, and
  * corrects its own time if a majority differs.
- * docs/decisions/0045-the-majority-decides-the-wall-clock-time.md has the reasons.
+ *
+ * The leader's timestamps delete keys, and any member can lead. A clock that is ahead would delete
+ * all web sessions, and one that is behind would keep rate limits from ending. A member with a
+ * wrong clock must still be able to lead, because it may be the only one with the whole log. State
+ * machines, SQL and `every` use the clock of their own process.
  */
 import type { ClientCore } from '../../consensus/client/index.ts'
 import {

@@ -1,4 +1,15 @@
-/** Decides when a server bootstraps its cluster, and keeps it from bootstrapping a second one. */
+/**
+ * Decides when a server bootstraps its cluster, and keeps it from bootstrapping a second one.
+ *
+ * A server with an empty directory cannot know whether its cluster is new or its data is lost, and
+ * `bootstrap` usually stays in a unit file. So a bootstrap needs all listed servers, once. The
+ * members of an existing cluster refuse the server's new incarnation, so a second cluster is never
+ * complete. A majority would not do: two servers that have never met could later elect a leader,
+ * although one of them has lost entries that it had acknowledged together with a third.
+ *
+ * The cluster's id is computed from the initial members' incarnations, so it needs no leader.
+ * `bootstrap` is not the default, or an unmounted volume would become a new, empty cluster.
+ */
 import type { ServerIdentity } from '../../consensus/ports/index.ts'
 import type { ClusterRecord } from '../../consensus/storage/index.ts'
 import type { ClusterIdentity } from './cluster-identity.ts'

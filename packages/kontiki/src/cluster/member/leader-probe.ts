@@ -1,9 +1,8 @@
 /**
  * Finds out whether a member that cannot trust its data has reached a working leader. The member
  * neither votes nor acknowledges anything meanwhile. It only asks for a read index (§6.4), which a
- * leader grants only after a majority of the other members has confirmed its term. That term
- * bounds the terms that the member may have forgotten: see
- * docs/decisions/0010-damaged-logs-are-rebuilt.md.
+ * leader grants only after a majority of the other members has confirmed its term. That term bounds
+ * the terms that the member may have forgotten: see docs/internals/safety.md#rebuilding-a-lost-log.
  */
 import {
   type Message,

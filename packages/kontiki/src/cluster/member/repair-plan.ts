@@ -1,7 +1,7 @@
 /**
  * Decides how a member repairs damage, and so which of its data it discards. The table in
- * docs/operations/data-directories.md shows the same decisions to operators. Decisions 0010 and
- * 0048 in docs/decisions explain why they are safe.
+ * docs/operations/data-directories.md shows the same decisions to operators.
+ * docs/internals/safety.md explains why they are safe.
  */
 
 /** What is damaged. Here `state` means the files of the member's on-disk state machines. */

@@ -1,7 +1,10 @@
 /**
  * Looks up host names for connections. libuv runs two calls of `getaddrinfo` at a time in a
  * process, and cannot cancel them. So two look-ups that wait for a name server would delay all
- * others, also those of the program. docs/internals/wire.md has the rules that prevent this.
+ * others, also those of the program. Therefore only one look-up runs in the pool. If it is slow,
+ * connections use the last known address, and further names are looked up by `getent ahosts`.
+ * Without `getent`, as on macOS and Windows, a name without a known address can wait for each slow
+ * name.
  */
 import { execFile } from 'node:child_process'
 import dns, { type LookupAddress } from 'node:dns'

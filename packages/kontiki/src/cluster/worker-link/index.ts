@@ -1,6 +1,13 @@
 /**
  * How other processes, threads and calls reach a host, and which of them takes over. It uses only
- * ports, so the simulator runs it too. See docs/decisions/0027-workers-share-a-member.md.
+ * ports, so the simulator runs it too.
+ *
+ * Process managers start a new worker before they stop the old one. So a process that finds its
+ * directory locked becomes a client of the holder, over the socket of the lock. That socket closes
+ * exactly when the directory is free, so a takeover needs no timeout, and the directory's
+ * permissions protect it. Each worker has its own session, which outlasts the holder, so its
+ * commands are still applied once. Threads and further calls in one process exchange the same
+ * frames.
  */
 export { Attachment } from './attachment.ts'
 export type { SharedIdentity, WorkerReport } from './frames.ts'

@@ -1,7 +1,9 @@
 /**
  * Limits the commands that one client has in flight, so that the log takes no more than the members
- * can apply and replicate in time. The reasons are in
- * docs/decisions/0090-commands-wait-in-their-client.md.
+ * can apply and replicate in time. Further commands wait in the client. An entry in the log must be
+ * applied even after its caller has given up, and every read and renewal waits for it. Only the
+ * client knows a call's deadline, and only a command that was never sent certainly had no effect. A
+ * fixed limit, as in etcd, would not fit commands that take anything from microseconds to a second.
  *
  * Each answer is a measurement: this much was in flight, and it took this long. The next limit is
  * the amount that would take the target time, plus a constant. As in FAST TCP, that constant makes

@@ -3,7 +3,7 @@
  *
  * It uses callbacks instead of promises for two reasons. The simulator runs the same driver without
  * an event loop, one event after the other. And frequent operations should not create a promise for
- * each batch. See docs/decisions/0002-callbacks-at-the-ports.md.
+ * each batch.
  */
 import type {
   Entry,

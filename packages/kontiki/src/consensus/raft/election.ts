@@ -285,7 +285,7 @@ function refusalText(raft: RaftState, request: RequestVoteRequest | PreVoteReque
  * its own (§3.5).
  *
  * No further state is needed: the condition depends on the log alone, and applies again if that
- * entry is truncated. The proof is in docs/decisions/0010-damaged-logs-are-rebuilt.md.
+ * entry is truncated. The proof is in docs/internals/safety.md#rebuilding-a-lost-log.
  */
 
 /** Whether this server has lost its log and may not vote yet. */

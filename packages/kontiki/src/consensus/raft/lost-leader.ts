@@ -5,6 +5,11 @@
  * its remaining followers refuse the pre-votes, and its next message restores the usual rules.
  *
  * These rules use the configured timeouts, so that past load does not delay the election.
+ *
+ * One timeout cannot be both short, for a dead leader, and long, for a slow one. But the kernel
+ * reports the end of a process, so that case needs none. A closed connection is no proof, so only a
+ * pre-vote follows. A connection that the follower has closed itself says nothing about the leader,
+ * and does not count. Leases turn these rules off, because every follower must then wait.
  */
 
 import { isVoter, votersOf } from './configuration.ts'

@@ -2,7 +2,7 @@
  * Commit offers, with which a follower learns a commit one round trip earlier. Of three voters, the
  * leader and one follower are a majority. Once the leader has saved an entry for which a follower
  * waits, the leader offers that entry. The follower commits it when its own disk has it too.
- * docs/decisions/0060-followers-answer-their-own-calls.md has the argument for safety.
+ * docs/internals/safety.md#commit-offers has the argument for safety.
  */
 import { isVoter } from './configuration.ts'
 import type { ProposalOrigin } from './input.ts'

@@ -2,6 +2,11 @@
  * The leader's view of one other server (§3.5, §10.2.2): what it holds, what to send next, and what
  * is on its way. The leader probes with one message at a time until the logs match. Then it streams
  * entries: it sends several messages without waiting for answers.
+ *
+ * `matchIndex` never falls, because entries that were committed with it stay committed. A peer that
+ * refuses entries which it has acknowledged has lost its log, as a server of the course without a
+ * disk does. Raft guarantees nothing then (§3.8), but the leader sends the entries again, and does
+ * not count the peer until it has them.
  */
 
 import { assert } from '../../base/assert.ts'

@@ -2,6 +2,10 @@
  * Keeps only the tail of the log in memory, if the driver can read entries from its disk. The
  * readers of older entries are the state machine and the followers. The core asks the driver for
  * the page at each reader's position, and for the next page, so that a reader seldom waits.
+ *
+ * A log that is all in memory would need a snapshot at a fixed size, so each write would cost more
+ * as the state grows. With only the tail there, the log can be as large as the state, and a restart
+ * applies all of it. Reads are not synchronous, because a slow disk would delay heartbeats.
  */
 
 import { recordApplyBacklog } from './impairment.ts'

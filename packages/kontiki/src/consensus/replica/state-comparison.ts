@@ -1,7 +1,11 @@
 /**
  * Finds servers whose states differ although their results agree. At fixed log indexes, each server
  * sends a digest of its state to all members, and compares theirs with its own.
- * docs/internals/sessions.md describes the rules and their limits.
+ *
+ * A server stops if a majority has another `digestState`. Without that method, the bytes of
+ * snapshots are compared, which only warns. Digests with different bases, as those of different
+ * programs, are not compared. A digest is taken in one turn of the event loop, so a state that has
+ * exceeded its size limit is not compared until the next start. The store compares only results.
  */
 import { type LogIndex, type RaftState, type ServerId, serversOf } from '../raft/index.ts'
 import type { ByteMachine, StateDigest } from '../state-machine/index.ts'

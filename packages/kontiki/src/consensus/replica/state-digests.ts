@@ -4,8 +4,11 @@
  * correct, and a server with another digest stops, even if it is the leader.
  *
  * A server may have sent a wrong state to others in a snapshot. So all servers whose state was
- * copied from the same server (its origin) count as one vote. docs/internals/sessions.md describes
- * the digest and its limits.
+ * copied from the same server (its origin) count as one vote.
+ *
+ * Until its next report, a server answers from a wrong state. If no digest has a majority, no
+ * server stops, because the states may be equal although a result differed. Of an exception, the
+ * digest covers only that it was thrown, because messages differ between versions of Node.
  */
 import { KontikiError } from '../../base/errors.ts'
 import { defineLimit, type Limit } from '../../base/limits.ts'

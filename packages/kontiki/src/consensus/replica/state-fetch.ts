@@ -1,8 +1,8 @@
 /**
  * Fetches the state for a server that has an intact log, and has lost its on-disk state machines.
- * The server follows Raft as usual meanwhile, but applies nothing. It stores a full snapshot of
- * the leader as if it had taken that snapshot itself, so the core knows nothing of the transfer.
- * docs/decisions/0048-log-and-state-are-repaired-separately.md explains why that is safe.
+ * The server follows Raft as usual meanwhile, but applies nothing. It stores a full snapshot of the
+ * leader as if it had taken that snapshot itself, so the core knows nothing of the transfer.
+ * docs/internals/safety.md#repairing-an-on-disk-state-machine explains why that is safe.
  */
 import type { SnapshotStore, SnapshotWriter, Transport } from '../ports/index.ts'
 import {

@@ -1,8 +1,12 @@
 /**
  * Chooses the first log index and revision of a cluster that is restored from old data. Earlier
  * clusters have used the log indexes and revisions after that data: they are ids of sessions,
- * positions of watches, and fencing tokens in other systems. See
- * docs/decisions/0015-a-restored-backup-bootstraps-a-cluster.md.
+ * positions of watches, and fencing tokens in other systems. If they were used again, a client of
+ * the old cluster could share a session with a new one, and a token could repeat. Skipping a fixed
+ * number, as etcd does, would not separate two restores of one backup. Only the clock does.
+ *
+ * A restored directory has no members. Its servers bootstrap a cluster as usual, which makes them
+ * agree on the members and directories, and they compare the checksums of their backups.
  */
 import type { Checksum } from '../../base/crc32.ts'
 import type { Entry, Milliseconds } from '../raft/index.ts'

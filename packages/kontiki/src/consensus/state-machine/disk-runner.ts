@@ -5,7 +5,11 @@
  * have all results since the snapshot, so the sessions are rebuilt without executing them again.
  *
  * A snapshot only records that the files are durable. It contains them for a transfer or a backup.
- * docs/decisions/0034-on-disk-state-machines.md has the reasons.
+ *
+ * The results are stored because a crash leaves the files ahead of the snapshot by any amount. The
+ * sessions must agree with them, or a repeated command would run twice, and they are too large to
+ * store with each batch. The files are never ahead of the server's own durable log. The seed of
+ * their last command ties them to that log; a cluster id would change with each restore.
  */
 
 import { assert } from '../../base/assert.ts'

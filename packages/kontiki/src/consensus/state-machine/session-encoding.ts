@@ -177,7 +177,7 @@ function readRules(reader: ByteReader): SessionRules | null {
 /*
  * Sessions in a snapshot (§6.3: they are part of the replicated state). Sessions are in the order
  * of their activity, which is part of the state. Responses are in the order of their numbers, so
- * that equal states give equal bytes. docs/internals/sessions.md describes the format.
+ * that equal states give equal bytes. docs/internals/formats.md describes the format.
  */
 
 const formatVersion = 1

@@ -421,8 +421,7 @@ function badRequest(message: string): Outcome {
 /*
  * The limits of sessions (§6.3). All servers must have the same limits, otherwise they would expire
  * different sessions. Each register entry therefore contains the limits of its leader. From that
- * entry on they apply on every server, whatever its own options are. docs/internals/sessions.md has
- * the details.
+ * entry on they apply on every server, whatever its own options are.
  */
 
 export interface SessionRules {

@@ -1,6 +1,10 @@
 /**
  * Decides which new features stay marked as unused until a request needs them, to allow a rollback.
- * The reasons are in docs/decisions/0051-new-commands-wait-for-their-first-use.md.
+ *
+ * When all members have a new command, the log records it with the prefix `unused.`. A program may
+ * lack such a feature, because no data depends on it. The first request that uses it activates it,
+ * which then works even while a member is down. That member is assumed to have kept its program,
+ * and cannot return with an older one.
  */
 import {
   type Activation,

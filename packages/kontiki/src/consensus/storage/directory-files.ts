@@ -343,7 +343,7 @@ function requireSameLogId(
  * it. If the log is damaged, the bound still shows in which terms this server may have voted. If
  * the log was discarded for damage and is rebuilt by the other servers, the file also stores the
  * term from which this server may vote again. The reasons are in
- * docs/decisions/0010-damaged-logs-are-rebuilt.md.
+ * docs/internals/safety.md#rebuilding-a-lost-log.
  */
 
 export interface TermBound {

@@ -3,6 +3,12 @@
  * nearly empty, so the log notices a full disk long before it has no room left. A save that does
  * not fit neither fails nor is acknowledged. The log removes its reserve to make room, and if that
  * is not enough, the save waits until there is space. Nothing else is saved meanwhile.
+ *
+ * Every other failed write stops the server, because the disk's content is then uncertain. After
+ * `ENOSPC`, or without a free file descriptor, it is known: a file that was not created has no
+ * name, and a partly written frame is written again with the same bytes. Besides, all servers often
+ * fill up at the same time. The save cannot fail instead, because a leader may have sent its
+ * entries already, and they can be committed without its own disk (§10.2.1).
  */
 import { assert } from '../../base/assert.ts'
 import { noBytes } from '../../base/bytes.ts'

@@ -1,7 +1,7 @@
 /**
  * Quarantines the files of a damaged log: they get a prefix, so that no opening reads them, and
- * stay for an examination. Only the files of the latest repair are kept. The reasons are in
- * docs/decisions/0010-damaged-logs-are-rebuilt.md.
+ * stay for an examination. Only the files of the latest repair are kept. The readable part of a
+ * damaged log is not reused, because it is not certain where that part ends.
  */
 import { concatBytes } from '../../base/bytes.ts'
 import type { Checksum } from '../../base/crc32.ts'

@@ -2,6 +2,9 @@
  * The log on disk: Figure 3.1's persistent state as one ordered stream of frames, in segments of
  * fixed size. Each save appends one frame with one durable write. The driver merges saves,
  * open-log.ts reads the log back, and docs/internals/storage-format.md lists what is durable when.
+ *
+ * The files of old segments are never reused, because recovery tells an unfinished write from
+ * damage by the zeros after the last frame.
  */
 import { assert } from '../../base/assert.ts'
 import type { Checksum } from '../../base/crc32.ts'

@@ -1,6 +1,10 @@
 /**
  * Publish and subscribe. A channel is one key, and a write of that key carries some messages. A
  * subscription is a watch, so it reads from the store's history and has no buffer of its own.
+ *
+ * The history already provides one order, resumption on any member, permissions, and an error for a
+ * gap, so the servers need no code for channels. Messages outside the log would need no disk, but
+ * would have none of that. A put for each message would cost a record and an event for each.
  */
 
 import { checkSignal, type OperationSettings, operationOptions } from '../../api/calls/index.ts'

@@ -1,6 +1,11 @@
 /**
  * Calls that begin at the same time share a command. A request, a log entry and a response cost
- * more than a small change itself. docs/decisions/0017-puts-share-a-log-entry.md has the reasons.
+ * more than a small change itself. Unlike in a transaction, each call has its own revision, and
+ * succeeds or fails by itself.
+ *
+ * There is no timer: a batch is sent in the same turn of the event loop, so a single put does not
+ * wait. Only calls with the same timeout and signal share a batch. Otherwise an aborted call would
+ * be repeated with the others, and take effect much later.
  */
 
 import {

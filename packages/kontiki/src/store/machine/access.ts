@@ -1,7 +1,13 @@
 /**
  * Users, roles and permissions, with the rules of etcd. They are part of the store's replicated
  * state, and a command is checked when it is applied. So no command takes effect after the entry
- * that has revoked its permission. docs/decisions/0019-access-is-checked-by-the-store.md has more.
+ * that has revoked its permission. A check before the log could be overtaken by that entry.
+ *
+ * The server that receives a request puts its sender in front of it, so the log contains no token.
+ * Only members may pass on a request that already has a sender. Tokens are signed instead of
+ * stored, so a login needs no majority, but each backup contains the key. A result repeats its
+ * sender, because sessions have no owner, and a user could otherwise fetch the stored result of
+ * another.
  */
 import { bytesEqual, compareBytes, concatBytes, utf8Length } from '../../base/bytes.ts'
 import { partitionPoint } from '../../base/partition-point.ts'

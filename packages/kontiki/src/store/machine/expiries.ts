@@ -1,6 +1,12 @@
 /**
  * The times at which keys expire. They are part of the replicated state, and each key has at most
- * one. docs/decisions/0036-keys-expire-by-the-timestamps-in-the-log.md explains the design.
+ * one. The leader adds a timestamp to commands, and such a command first deletes the overdue keys.
+ * So all members, watches and transactions agree on when a key has ended, which they would not if
+ * reads only hid it.
+ *
+ * Leases would not do, because each new leader gives a lease its full time again. Locks do use
+ * leases, because they must not end early when a clock is set. The store does not remember the
+ * latest timestamp, or one far in the future would end all later keys at once.
  */
 import { latin1Decode, latin1Encode } from '../../base/bytes.ts'
 import { defineLimit } from '../../base/limits.ts'

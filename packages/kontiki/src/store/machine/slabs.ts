@@ -2,7 +2,8 @@
  * The memory of a large store's blocks. The C library keeps small buffers in a heap that seldom
  * shrinks, but it maps each buffer of 32 MiB by itself, and returns that memory to the system. So
  * the blocks of a large store are parts of such buffers, the slabs. No part is used twice, because
- * readers may still have views of it. The garbage collector frees a slab when all views are gone.
+ * readers may still have views of it. The garbage collector frees a slab when all views are gone,
+ * so code that keeps a key or a value must copy it.
  */
 
 export const slabUnits: number = (32 * 1024 * 1024) / 8

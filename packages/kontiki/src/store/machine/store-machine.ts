@@ -116,7 +116,10 @@ const expiredPerRevisionMax = defineLimit('expiries.perRevisionMax', 1000, 1)
 
 const defaultSizes: StoreSizes = { blockUnits: blockUnitsMax, leafKeys: leafKeysMax }
 
-/** The features that the previous release has too, apart from that of a setting. */
+/**
+ * The features that the previous release has too, apart from that of a setting. Move a new feature
+ * here one release after it has appeared.
+ */
 const establishedFeatures = [
   accessFeature,
   etcdRulesFeature,

@@ -1,6 +1,11 @@
 /**
- * `store.queue`: the calls of a job queue. docs/decisions/0080-a-queue-on-keys.md has the design,
- * and layout.ts the keys.
+ * `store.queue`: the calls of a job queue. layout.ts has the keys.
+ *
+ * A queue is a set of ordinary keys, and one transaction ends a job and claims the next. So backups
+ * and access control need nothing new, and a job's changes commit together with its end. A state
+ * machine for queues could hand out jobs without conflicts, but could not change keys. The cost is
+ * that every worker receives a small event for each add and each claim, so thousands of workers on
+ * one queue are expensive.
  */
 
 import {

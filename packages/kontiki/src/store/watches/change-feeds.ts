@@ -4,6 +4,11 @@
  * The watches that are up to date wait for one request, which asks for the changes from the feed's
  * head. A watch that is behind never delays them. It reads the answers that the feed still has, or
  * else the store's history, until it has reached the head.
+ *
+ * A request asks for the changes from a position on, and waits until there are some. Unlike with a
+ * stream, the server keeps nothing between requests. So any server can continue a watch without a
+ * gap, and a slow client needs no memory there. One deletion can change a million keys, so a
+ * revision can be divided over several answers.
  */
 import { assert } from '../../base/assert.ts'
 import { latin1Decode, latin1Encode } from '../../base/bytes.ts'

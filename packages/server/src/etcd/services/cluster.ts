@@ -3,7 +3,11 @@
  *
  * etcd adds a member before it has a name. Such a member is a learner whose server id is only a
  * tag, such as `.v1f…`. When its server starts, it prepends its name to the tag, and asks for
- * promotion once it has caught up. See docs/decisions/0018-members-of-etcd-have-tags.md.
+ * promotion once it has caught up.
+ *
+ * The tag keeps etcd's id, which must never change, in Raft's configuration. A separate table of
+ * members could disagree with the configuration after a crash. Unlike in etcd, a new voter does not
+ * count at once, because a cluster of one would stop until it runs (§4.2.1).
  */
 import { randomBytes } from 'node:crypto'
 import { type Call, type GrpcError, Status } from '@kontiki/grpc'

@@ -122,7 +122,7 @@ export class ReadChecks {
   /**
    * Checks that a leader answers reads, even if nothing can be committed. It counts round trips
    * instead of time, so it applies during faults. A round trip needs a quorum, and each follower
-   * with an open commit offer must report that it lacks the entry (decision 0060).
+   * with an open commit offer must report that it lacks the entry.
    */
   afterEvent(): void {
     const { id, life, clock } = this.#server
