@@ -7,7 +7,10 @@ import { deterministicError, SqlError } from '../sql/errors.ts'
 import type { Entry } from './functions.ts'
 import { type GivenParams, type PackedTable, type Row, type RunResult, resultOf } from './values.ts'
 
-/** The database inside a procedure. Its methods are synchronous. */
+/**
+ * The database inside a procedure. Its methods are synchronous. The keys of named parameters have
+ * no prefix here. Give a column that contains a parameter an alias, or two can get the same name.
+ */
 export interface Transaction {
   run<Shape = Row>(sql: string, params?: GivenParams): RunResult<Shape>
   all<Shape = Row>(sql: string, params?: GivenParams): Shape[]
@@ -16,7 +19,8 @@ export interface Transaction {
 
 /**
  * A synchronous function whose effects and result depend only on its arguments and the database.
- * If it throws, or one of its statements fails, nothing is changed.
+ * If it throws, or one of its statements fails, nothing is changed. A trial runs it again, and
+ * refuses it if the runs differ. Do not rely on that check, because not every call has a trial.
  */
 export type Procedure = (transaction: Transaction, ...args: never[]) => unknown
 

@@ -32,7 +32,10 @@ export interface Table {
   readonly rows: readonly (readonly SqlValue[])[]
   /** The number of rows that an INSERT, UPDATE or DELETE has changed. */
   readonly changes: number
-  /** The rowid of the last row that this call has inserted; otherwise 0. */
+  /**
+   * The rowid of the last inserted row. If a write inserts no row, this is the rowid of an earlier
+   * insert in the same batch, transaction or procedure, or else 0.
+   */
   readonly lastInsertRowid: number | bigint
 }
 

@@ -57,7 +57,8 @@ const commitErrorCodes: Record<string, string> = {
 const adapterInfo: PrismaInfo = { provider: 'sqlite', adapterName: 'kontiki' }
 
 /**
- * Returns a driver adapter for a schema with the provider `sqlite`.
+ * Returns a driver adapter for a schema with the provider `sqlite`. Inside the callback of
+ * `$transaction`, write only on `tx`: a write on the outer client is not rolled back.
  *
  * @example
  * ```ts

@@ -36,7 +36,8 @@ interface Transaction {
 
 /**
  * Returns the options that connect Sequelize 6 to a database. The second argument is the class
- * `Sequelize`. Add your own options to the result.
+ * `Sequelize`. Add your own options to the result. Here, `nativeValues` imitates the package
+ * sqlite3, which binds a whole number as REAL only if it does not fit in 32 bits.
  *
  * @example
  * ```ts
