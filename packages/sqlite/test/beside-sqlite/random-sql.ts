@@ -1,6 +1,22 @@
 /**
  * Random schemas and statements. Many fail, as a constraint or a dropped column decides.
- * docs/internals/sqlite.md lists the constructs that are left out, with the reasons.
+ *
+ * The generator leaves out what Kontiki refuses, and these constructs, whose results differ from
+ * those of plain SQLite:
+ *
+ * - The time and random numbers, except in the table `noise`.
+ * - `OR FAIL` in a transaction or trigger, `RAISE(FAIL)`, and a rowid that is not an integer in a
+ *   transaction. Plain SQLite can keep the statement's earlier rows.
+ * - Most uses of `changes()` beside a full-text index, where plain SQLite can count the index's
+ *   internal writes. FTS3 and FTS4, with which it loses `last_insert_rowid()` at a savepoint.
+ * - `INSERT OR REPLACE` that selects from a table which its own cascade changes, or that writes a
+ *   table which refers to itself with `ON DELETE SET NULL`. The trigger with which Kontiki checks
+ *   rowids can change the outcome of both.
+ * - In a transaction, an insert that fails at a foreign key, if its table also has a deferred key.
+ *   Plain SQLite can then refuse the commit, although no row violates a key.
+ *
+ * It also leaves out statements that change more than 300 rows, which triggers would multiply, and
+ * constructs that do not depend on the connection, such as recursion and named parameters.
  */
 import type { Random } from 'kontiki/internal/base/random.js'
 import type { Driver } from '../../src/engine/driver.ts'

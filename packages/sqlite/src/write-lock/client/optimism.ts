@@ -1,4 +1,9 @@
-/** Begins the optimistic transactions of one client, which run without the write lock. */
+/**
+ * Begins the optimistic transactions of one client, which run without the write lock. Each asks the
+ * leader only for its index, and runs on a copy that has applied that index. So a transaction that
+ * only reads has still seen one state from the time of its call. Reading SQL's time in the trial is
+ * a conflict, because the transaction could otherwise see rows that are newer than its own time.
+ */
 import type { Deadline } from 'kontiki/internal/api/calls/index.js'
 import type { LockLink } from './link.ts'
 

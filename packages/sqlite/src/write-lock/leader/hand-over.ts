@@ -1,6 +1,11 @@
 /**
  * Orders the commands that enter the leader's log. A holder's commit is followed at once by the
  * writes that were parked for it, and by the hold flag of the next holder.
+ *
+ * The flag rejects plain writes that have not waited for the lock, and makes a new leader reserve
+ * the lock for its holder. Otherwise each deploy could let two transactions take the same rowid.
+ * A follower can get its grant before the flag is committed. It begins only when it has applied
+ * that entry in the same term, so it never reads an uncommitted row.
  */
 import type { OwnLog, Submit } from 'kontiki/internal/consensus/state-machine/index.js'
 import { ticketOfCommit } from '../../engine/commands.ts'

@@ -1,6 +1,14 @@
 /**
  * The commands that the leader holds back while a transaction has the write lock.
  *
+ * Plain writes wait outside the log, because each entry ends the open trial, whose transaction must
+ * then repeat all its statements. Its time would grow with the square of its length. Writes do not
+ * simply go first, because a steady stream of inserts would then take most of the lock's time.
+ *
+ * Parking saves the round trips of the lock, but a caller cannot withdraw a parked write. So longer
+ * waits, and writes with a signal or a short timeout, stay in the client. Parking does not replace
+ * the hold flag: without it, a new leader would have to reserve the lock after every failover.
+ *
  * A client's writes must keep their order, so once one is refused, those behind it must be refused
  * too. Each write therefore shows a pass, which the client has received with a grant of the lock.
  * A refusal ends the pass, and so does a change of the leader.
