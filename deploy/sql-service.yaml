@@ -1,5 +1,7 @@
 # The address for libSQL's clients, beside kubernetes.yaml or kubernetes-discovery.yaml.
-# See docs/guide/libsql.md.
+# Create the secret kontiki-sql as in docs/guide/libsql.md, and put a certificate for the host
+# kontiki-sql into the TLS secret kontiki-sql-tls. Then restart the pods, and apply this file.
+# Clients in the same namespace use the URL https://kontiki-sql:8080.
 apiVersion: v1
 kind: Service
 metadata:

@@ -1,6 +1,20 @@
 // Returns the free pages of a database to the file system, by exporting it and importing it again.
-// Stop all traffic to the database first: a write during this call can be lost. After a failure,
-// call it again with the same folder. docs/reference/sqlite.md has the steps.
+// Rowids, AUTOINCREMENT counters and the record of migrations are kept. `PRAGMA freelist_count`
+// shows the number of free pages.
+//
+// 1. For each full-text table t, run INSERT INTO t (t) VALUES ('optimize'), which frees its space.
+// 2. Stop all traffic to the database, including workers, scheduled tasks and an ORM's migrator,
+//    and leave the members running. A write during the next step can be lost.
+// 3. In one member, run `await shrinkDatabase(db, 'exports')`. Each member needs free space of four
+//    times the exported file, and the folder needs eight times its size.
+// 4. Resume the traffic, and delete the files compact-* in that folder.
+//
+// After a failure, remove its cause, and call the function again with the same folder. While the
+// view unfinished_shrink exists, your rows are only in the export that the view names. If the
+// import refuses a definition, no row has been deleted yet: replace it in a migration first.
+//
+// For standalone servers, stop their clients, export the database with the shell, and import the
+// file into a new cluster. That cluster does not get the store's keys and users.
 import { randomUUID } from 'node:crypto'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
