@@ -27,8 +27,8 @@ beforeAll(loadLibraries, 900_000)
 
 function newProject(): string {
   const cwd = linkedProject({ knex: join(root, 'packages/sqlite/test/orms/node_modules/knex') })
-  for (const name of ['import.mjs', 'cluster.mjs'])
-    writeFileSync(join(cwd, name), step(`// ${name}`))
+  writeFileSync(join(cwd, 'import.mjs'), step('// import.mjs'))
+  writeFileSync(join(cwd, 'cluster.mjs'), readText('examples/applications/cluster.mjs'))
   writeFileSync(join(cwd, 'main.mjs'), step('// main.mjs') + prompt)
   return cwd
 }
