@@ -1,4 +1,4 @@
-# An image with the program kontiki. See docs/guide/serve.md.
+# An image with the program kontiki. See docs/operations/serve.md.
 # In the root of a clone: docker build -f deploy/Dockerfile -t kontiki .
 # Node 24 includes SQLite, so `--sql-listen` and `kontiki/sqlite` need no compiled driver.
 FROM node:24-bookworm-slim AS build

@@ -1,4 +1,4 @@
-# Servers that find each other on one machine. See docs/guide/deploying.md.
+# Servers that find each other on one machine. See docs/operations/serve.md.
 # Create the secret once, and keep it: export KONTIKI_SECRET=$(openssl rand -hex 32)
 # Then run: docker compose -f deploy/compose.yaml up --wait
 # The data survives `docker compose down`, but `docker compose down --volumes` deletes it.

@@ -4,7 +4,7 @@ servers:
   a: 10.0.0.1:5001
   b: 10.0.0.2:5001
   c: 10.0.0.3:5001
-# For the first servers of a cluster. Later ones have `join: true` instead.
+# Delete this line once the cluster has formed. A server that is added later has `join: true`.
 bootstrap: true
 data-dir: /var/lib/kontiki
 tls: /etc/kontiki/tls

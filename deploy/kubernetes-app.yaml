@@ -18,6 +18,7 @@ spec:
   selector: { app: app }
   ports: [{ port: 80, targetPort: http }]
 ---
+# A node drain evicts only one pod at a time. The budget does not apply to rolling updates.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -37,7 +38,7 @@ spec:
     # Room for the latest seven backups, the next one, and older ones that the job keeps.
     requests: { storage: 32Gi }
 ---
-# The nightly backup. See docs/operations/kubernetes.md.
+# The nightly backup, in the time zone of the control plane. See docs/operations/kubernetes.md.
 apiVersion: batch/v1
 kind: CronJob
 metadata:
@@ -131,13 +132,16 @@ spec:
         fsGroup: 1000
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: { type: RuntimeDefault }
+      # The loss of one node must not take two voters with it.
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
                 matchLabels: { app: app }
-      # A preference, so that the pods also start in a cluster without zones.
+      # A preference, so that the pods also start in a cluster without zones. To enforce it, set
+      # DoNotSchedule, and use a storage class with volumeBindingMode: WaitForFirstConsumer.
+      # A pod stays in the zone of its volume.
       topologySpreadConstraints:
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
@@ -157,6 +161,7 @@ spec:
           envFrom: [{ secretRef: { name: app } }]
           ports: [{ name: http, containerPort: 3000 }]
           # The program listens after store.ready(), so a failing migration stops the deploy here.
+          # That call can wait for a long time, during which the liveness probe would fail.
           startupProbe:
             httpGet: { path: /live, port: http }
             periodSeconds: 2

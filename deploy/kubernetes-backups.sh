@@ -8,6 +8,27 @@ usage="usage: kubernetes-backups.sh list STATEFULSET
        kubernetes-backups.sh move STATEFULSET FILE BACKUP          (downloads it, then deletes it)
        kubernetes-backups.sh restore STATEFULSET FILE REPLICAS [--allow-inconsistent]"
 
+details='The script acts on the current context and namespace of kubectl. A restore has four stages:
+
+1. It checks the StatefulSet, and tries the restore on a temporary volume of the same kind.
+2. If a pod is ready, it saves the current data to a local file, with which you can undo the
+   restore. To skip this stage, scale the StatefulSet to 0 first.
+3. It asks you to confirm. Up to here, your service is untouched.
+4. It stops all pods, DELETES ALL THEIR DATA VOLUMES, restores FILE to a new volume for each pod,
+   and starts REPLICAS pods. With discover, REPLICAS must be at least the number of voters.
+
+If a restore is interrupted, run the same command again. Do not remove the init container
+"restore" by hand: it keeps the pods from starting on incomplete data.
+
+The script reads only the StatefulSet, and not your code, a configuration file or envFrom. So:
+
+- Name members only with --id=$(POD). A member refuses data that was restored under another name.
+- If the data directory is not the mount path of the volume, set KONTIKI_DATA_DIR in env.
+  Otherwise, if no pod is ready, the script can restore to the wrong directory.
+
+A restore, like the backup job, needs ephemeral storage of three times the size of the backup.
+If the storage class has the reclaim policy Retain, delete the two temporary volumes afterwards.'
+
 fail() {
   echo "kubernetes-backups.sh: $1" >&2
   exit 1
@@ -358,7 +379,7 @@ To discard that data, run 'kubectl scale statefulset $name --replicas 0', and re
 
 case ${1:-}:$# in
   list:2 | download:[34] | move:4 | restore:[45]) ;;
-  --help:1) echo "$usage"; exit ;;
+  --help:1) printf '%s\n\n%s\n' "$usage" "$details"; exit ;;
   *) echo "$usage" >&2; exit 2 ;;
 esac
 name=$2

@@ -23,6 +23,7 @@ spec:
   selector:
     matchLabels: { app.kubernetes.io/name: kontiki }
 ---
+# This takes effect only if the network plugin enforces such policies.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -37,7 +38,7 @@ spec:
       from:
         - namespaceSelector:
             matchLabels: { kubernetes.io/metadata.name: monitoring }
-    # The port for libSQL's clients has no TLS by default, so only this namespace reaches it.
+    # Only this namespace reaches the port for libSQL's clients.
     - ports: [{ port: 8080 }]
       from: [{ podSelector: {} }]
 ---
