@@ -54,7 +54,10 @@ export function restoreCommand(): Command {
     .option('--id <name>', 'name of the server, if its settings have one', serverName)
     .addOption(new Option('--data-dir <dir>', 'the directory to create').makeOptionMandatory())
     .addOption(bumpRevisionOption())
-    .option('--allow-inconsistent', 'accept a database whose rows or indexes may be wrong')
+    .option(
+      '--allow-inconsistent',
+      'accept a database whose rows or indexes may be wrong; run REINDEX afterwards, and check it',
+    )
     .action((file: string, given: RestoreFlags) => restore(file, given))
 }
 

@@ -21,7 +21,10 @@ export function backupCommand(): Command {
       'Writes a consistent copy of a running cluster to a file. It contains every change that ' +
         'was completed before. `kontiki restore` creates a new cluster from it.',
     )
-    .argument('<file>', 'the file to write; an existing one is replaced when the copy is complete')
+    .argument(
+      '<file>',
+      'the file to write; an earlier backup is replaced when the copy is complete',
+    )
     .action(backup)
 }
 

@@ -1,4 +1,7 @@
-/** Reads the file of a database for a snapshot, without the remains of deleted rows. */
+/**
+ * Reads the file of a database for a snapshot, without the remains of deleted rows. Unused space is
+ * replaced by zeros, so a backup is as large as the database, but compresses well.
+ */
 import type { FileHandle } from 'node:fs/promises'
 import type { CallClock } from 'kontiki/internal/api/calls/index.js'
 import { waitAtMost } from 'kontiki/internal/api/runtime/index.js'

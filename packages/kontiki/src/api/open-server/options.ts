@@ -112,11 +112,10 @@ interface UncheckedServerSettings<Command, Query, Result, Answer> extends Discov
    *
    * If the directory is empty and neither `bootstrap` nor `join` is set, `openServer` rejects. This
    * prevents a server that has lost its data from creating a second cluster. If the directory has
-   * data, the option has no effect, and may stay set.
+   * data, the option has no effect.
    *
-   * Exception: if `servers` lists only this server, remove the option after the first start.
-   * Otherwise, if the directory is lost while servers that were added later are down, this server
-   * would create a second cluster.
+   * Remove the option once the cluster exists. Otherwise, if all of `servers` start with empty
+   * directories, they can create a second cluster.
    */
   readonly bootstrap?: boolean | undefined
   /**

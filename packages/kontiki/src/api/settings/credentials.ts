@@ -25,7 +25,7 @@ export type TlsSetting = string | TlsFiles
 /**
  * A random text of at least 32 characters, which all servers and clients share. During a change
  * there are two, in an array or with a comma between them: the first is used, and both are
- * accepted.
+ * accepted. If a secret has a comma itself, use an array.
  */
 export type SecretSetting = string | readonly string[]
 

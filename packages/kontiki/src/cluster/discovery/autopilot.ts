@@ -2,6 +2,9 @@
  * A leader's automatic membership changes, one step at a time. Each step depends only on the
  * current members and the instances' reports, so a new leader can continue the work. A voter is
  * removed only if it is gone, so no step reduces the cluster's fault tolerance.
+ *
+ * If the instances differ in `size`, the largest counts. A running voter never loses its vote, so
+ * after `size` is lowered, the number of voters falls only as voters stop.
  */
 import { type MembershipGoal, nextMembershipStep } from '../../consensus/client/index.ts'
 import { type LogIndex, majorityOf, type ServerId } from '../../consensus/raft/index.ts'

@@ -1,4 +1,8 @@
-/** How long a voter's `ready()` waits for other voters that are down. */
+/**
+ * How long a voter's `ready()` waits for other voters that are down. The limit does not apply to a
+ * learner, to a new cluster with fewer than `size` instances, or to a voter that answers again and
+ * is catching up. Each call of `ready()` waits for the whole time again.
+ */
 import type { LogIndex, Milliseconds } from '../../consensus/raft/index.ts'
 import type { Readiness } from './messages.ts'
 
