@@ -26,7 +26,7 @@ import { Program, Workplace } from '../harness/running.ts'
 import { freePorts, waitFor } from '../harness/waiting.ts'
 import { readText, root } from '../tidy/tree.ts'
 
-const guide = readText('docs/guide/serve.md').replaceAll('\\\n', '')
+const guide = readText('docs/operations/serve.md').replaceAll('\\\n', '')
 const kubernetesPage = readText('docs/operations/kubernetes.md').replaceAll('\\\n', '')
 const dockerfile = readText('deploy/Dockerfile')
 const unit = readText('deploy/kontiki.service')

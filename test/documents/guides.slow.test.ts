@@ -9,7 +9,7 @@ import { filesBelow, readText, root } from '../tidy/tree.ts'
 import { blocksOf, linkedProject } from './pages.ts'
 
 /** These guides are a table, or are about the command line, and have no program. */
-const withoutProgram = ['bullmq', 'etcd', 'serve'].map((name) => `docs/guide/${name}.md`)
+const withoutProgram = ['bullmq', 'etcd'].map((name) => `docs/guide/${name}.md`)
 
 /** The programs of these guides need a file to import or a further package, so others run them. */
 const testedSeparately = ['existing-application', 'libsql'].map((name) => `docs/guide/${name}.md`)
@@ -26,7 +26,9 @@ function packagesOf(code: string): Record<string, string> {
   return Object.fromEntries(names.map((name) => [name, join(root, 'node_modules', name)]))
 }
 
-test.each([...guides, 'docs/operations/monitoring.md'])('%s', async (path) => {
+const operations = ['deploying', 'monitoring'].map((name) => `docs/operations/${name}.md`)
+
+test.each([...guides, ...operations])('%s', async (path) => {
   const { code = '' } =
     blocksOf(readText(path)).find(({ language }) => /^[jt]s$/.test(language)) ?? {}
   expect(code).toMatch(/ from 'kontiki/)
@@ -55,8 +57,8 @@ test("the tutorial's service ends cleanly on SIGTERM while it waits for its clus
   expect(await program.end()).toMatchObject({ status: 0, stderr: '' })
 })
 
-test('the service of docs/guide/deploying.md serves after SIGTERM, but is not ready', async () => {
-  const blocks = blocksOf(readText('docs/guide/deploying.md')).map(({ code }) => code)
+test('the service of deploying.md serves after SIGTERM, but is not ready', async () => {
+  const blocks = blocksOf(readText('docs/operations/deploying.md')).map(({ code }) => code)
   const step = (text: string) => blocks.find((code) => code.includes(text)) ?? expect.fail(text)
   const [port] = await freePorts(1)
   // The pause lasts until the test ends it with a second signal.

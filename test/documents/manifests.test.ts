@@ -11,7 +11,7 @@ import { type BlockName, blocks, findBlock } from '../../scripts/pods/manual.ts'
 import { filesBelow, readText } from '../tidy/tree.ts'
 import { withoutTypes } from './without-types.ts'
 
-const guide = readText('docs/guide/deploying.md')
+const guide = readText('docs/operations/deploying.md')
 const kubernetesPage = readText('docs/operations/kubernetes.md').replaceAll('\\\n', '')
 const manifests = filesBelow('deploy').filter((path) => /kubernetes.*\.yaml$/.test(path))
 

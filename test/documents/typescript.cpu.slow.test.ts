@@ -65,7 +65,10 @@ declare global {
   function sendReport(input?: unknown): Promise<void>
 }`
 
-const documents = filesBelow('docs/guide').filter((path) => path.endsWith('.md'))
+const documents = [
+  ...filesBelow('docs/guide').filter((path) => path.endsWith('.md')),
+  ...['deploying', 'membership', 'serve', 'tls'].map((name) => `docs/operations/${name}.md`),
+]
 
 /** Each example is a module, at the lines that it has in its document. */
 const examples = new Map(
