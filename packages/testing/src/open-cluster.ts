@@ -35,6 +35,9 @@ import {
  * all promises of the cluster reject with a {@link ClusterError}. Servers with a deterministic
  * state machine never disagree.
  *
+ * The simulated clock starts in 1970, or in 2030 with `database`. All results and snapshots stay in
+ * memory, so prefer many short runs to a long one.
+ *
  * @example
  * ```ts
  * const cluster = openCluster(3, { machine: seats, seed: 7 }) // see defineMachine

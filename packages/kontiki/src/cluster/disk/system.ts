@@ -1,4 +1,4 @@
-/** Facts about the operating system. docs/guide/frameworks.md lists how systems differ. */
+/** Facts about the operating system. */
 import { execFile } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
 import * as fs from 'node:fs'

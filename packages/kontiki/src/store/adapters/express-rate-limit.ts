@@ -37,6 +37,8 @@ const usedPrefixes = new WeakMap<AdapterStore, Set<string>>()
  * Returns a store for express-rate-limit. A client's window begins with its first request. Throws
  * if another limiter of this store has the same prefix.
  *
+ * After a change of `windowMs`, open windows keep their length. To restart them, change `prefix`.
+ *
  * @example
  * ```ts
  * app.use(rateLimit({ windowMs: 60_000, limit: 50, store: rateLimitStore(store) }))

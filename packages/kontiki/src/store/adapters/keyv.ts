@@ -24,6 +24,9 @@ const concurrency = 256
  * Keeps the entries of a Keyv in the store. Create one adapter for each Keyv, because Keyv writes
  * its namespace into the adapter. Keyv's `disconnect` leaves the store open.
  *
+ * In Keyv 6, give the cache a namespace if its keys contain `::`. Otherwise `clear` and `iterator`
+ * skip those keys.
+ *
  * @example
  * ```ts
  * const cache = new Keyv({ store: new KeyvKontiki(store) })

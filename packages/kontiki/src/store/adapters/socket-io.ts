@@ -41,6 +41,13 @@ export interface SocketIoSettings {
  * Returns an adapter for Socket.IO, with which a broadcast reaches the clients of all instances.
  * Close the Socket.IO server before the store.
  *
+ * Clients of different instances can receive simultaneous broadcasts in different orders. For one
+ * order, publish to a channel, and call `io.local.emit` in each subscriber. Only the replies to
+ * `fetchSockets` are encrypted in the log, because they contain handshakes. To announce a new
+ * instance before clients connect, await `io.of('/').adapter.serverCount()`. A process without
+ * clients can broadcast through `new Server({ adapter })`, which it stops with
+ * `io.of('/').adapter.close()`.
+ *
  * @example
  * ```ts
  * const io = new Server(httpServer, { adapter: createAdapter(store) })

@@ -371,6 +371,10 @@ export class Keyspace<Value = unknown> {
   /**
    * Sets the value of a key. Resolves with the revision of the change.
    *
+   * A key expires within half a second of its time. Until the leader has deleted it, a `stale` read
+   * or a client of etcd's API can still see it. Other reads of the key wait for the deletion, so
+   * they time out while the cluster cannot write.
+   *
    * @example
    * ```ts
    * await store.put('config/theme', 'dark')
@@ -582,6 +586,10 @@ export class Keyspace<Value = unknown> {
    * throws a {@link StoreError} with the code `compacted` if it is so slow that changes it has not
    * reported are deleted, or if the cluster is restored or created again. It also throws for a
    * value that cannot be decoded, unless `onError` takes the error.
+   *
+   * Before the store is ready, a watch begins only when the cluster answers. On a member that lags,
+   * it can begin with slightly earlier changes. Concurrent updates or increments of a key in one
+   * process can share a write, and then count as one change.
    *
    * @example
    * ```ts

@@ -105,6 +105,10 @@ export type StoreSettings<Value = unknown> = StoreMemberSettings & {
  * Starts a member of a replicated store in this process. Resolves when its server is running, which
  * may be before a leader is elected: operations wait for that.
  *
+ * With `thread`, the warning `EVENT_LOOP` describes the member's thread, and answers have the size
+ * limit of a client. An error of your own class keeps its name and plain fields, but loses its
+ * class. An unhandled rejection in the thread's module ends the member.
+ *
  * @example
  * ```ts
  * const store = await openStore({ dataDir: 'data', discover: 'dns://app.internal:7101', secret })

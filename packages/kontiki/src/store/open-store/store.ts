@@ -147,6 +147,16 @@ export class Store<Value = unknown> extends Keyspace<Value> {
    * action has returned, the call rejects with a `LockLostError`. The layout of the keys is that
    * of etcd's Go package `concurrency`.
    *
+   * If an etcd client shares the lock, store no data below its name, because that client waits for
+   * every older key there. While a call with several names waits for one of them, it holds up the
+   * callers of the others for a while. A release by an operator can go unnoticed in an outage, or
+   * after `close`.
+   *
+   * If you share a lock with such a program, store no data below its name, because an etcd client
+   * waits for every older key there. While a call with several names waits for one of them, it
+   * holds up the callers of the others for a while. A release by an operator can go unnoticed in an
+   * outage, or after `close`.
+   *
    * @example
    * ```ts
    * await store.lock('invoices', async ({ fencingToken, signal }) => {
@@ -186,6 +196,10 @@ export class Store<Value = unknown> extends Keyspace<Value> {
    * interval is in seconds, a text such as `5m`, or a cron expression. If a run takes longer than
    * that, the next one begins after it. If it fails, the next one begins as usual. Resolves when
    * the store is closed, or after the signal in the settings has aborted.
+   *
+   * A cron expression can have a sixth field at the front, for seconds. After a crash during a run,
+   * the task waits about 10 seconds for its lock. A run that the console requests receives the
+   * `time` of the current slot. The task's keys have its name as encoded by `encodeURIComponent`.
    *
    * @example
    * ```ts

@@ -26,6 +26,9 @@ export interface JobRun<Value = unknown> {
   /**
    * Aborts at the time limit, at a shutdown, when the job is cancelled, and when the worker loses
    * its lease. If a handler reads this property and returns after the abort, the job is not done.
+   *
+   * Destructuring counts as reading, and so does a call of `isHeld`. A short handler that should
+   * always finish can leave both out.
    */
   readonly signal: AbortSignal
   /** Whether this attempt still owns the job. It detects a process pause before `signal` does. */
@@ -34,6 +37,12 @@ export interface JobRun<Value = unknown> {
    * Sets the job's `progress` to a JSON value of at most 1 KiB, and throws for any other value.
    * Call it as often as you like: the worker stores the latest value at most once a second, and
    * when the attempt ends.
+   *
+   * With many jobs or large inputs, the worker stores it less often, and in a nearly full store not
+   * at all. A crash can lose the last values.
+   *
+   * The pauses are longer for many jobs or large inputs, and a nearly full store gets no reports. A
+   * crash can lose the last ones.
    */
   readonly updateProgress: (progress: unknown) => void
 }
@@ -62,6 +71,8 @@ export class PermanentError extends KontikiError<'PERMANENT'> {
 /**
  * A handler throws this error to postpone its job. The attempt does not count, and `onError` is not
  * called.
+ *
+ * No warning reports a job that is postponed again and again, so log the reason yourself.
  *
  * @example
  * ```ts

@@ -9,7 +9,10 @@ import { bytesOf, textOf } from '../protocol/index.ts'
 
 export const priorities = ['high', 'normal', 'low'] as const
 
-/** Workers start all due jobs of a higher priority first. */
+/**
+ * Workers start all due jobs of a higher priority first. Jobs of the same priority start roughly in
+ * the order in which they were added.
+ */
 export type JobPriority = (typeof priorities)[number]
 
 /**
