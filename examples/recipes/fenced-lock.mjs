@@ -1,6 +1,8 @@
 // A lock around a document in another system. A program that was paused can continue after its lock
 // has passed to another one, and no lock can prevent that. So the other system checks a fencing
 // token, which is higher for each holder of the lock.
+//
+//   await changeDocument(store, 'ledger', ledger, (lines) => [...lines, 'a new line'])
 
 /**
  * Reads the document, and writes what `change` returns. No change of another program is lost.

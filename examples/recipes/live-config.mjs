@@ -1,5 +1,9 @@
 // A configuration that all instances reload when it changes. It is one JSON document, so settings
 // that belong together change together. Reading it needs no request, and works during an outage.
+// Instances get a change at slightly different times. They log and ignore an invalid document.
+//
+//   const config = await followConfig(store, 'config', (document) => Config.parse(document))
+//   await store.put('config', { price: 7 }) // in any instance; `config.current` follows
 import { bytesCodec } from 'kontiki'
 
 /**
@@ -12,7 +16,7 @@ import { bytesCodec } from 'kontiki'
  * @param {{ signal?: AbortSignal, onError?: (error: unknown) => void }} [settings]
  */
 export async function followConfig(store, key, parse, { signal, onError = console.error } = {}) {
-  // Bytes, because `observe` leaves out an invalid value, which would look like a deletion.
+  // Bytes, because invalid JSON would otherwise end `observe`.
   const states = store.typed('', bytesCodec).observe(key, { signal })
   /** @param {readonly { value: Uint8Array }[]} entries */
   const read = ([entry]) => parse(entry ? JSON.parse(new TextDecoder().decode(entry.value)) : {})

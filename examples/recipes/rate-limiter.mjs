@@ -1,5 +1,11 @@
 // A limit for the requests of each user, across all instances. One key counts the requests of a
 // window. The user's first request creates that key, and the key expires at the end of the window.
+//
+//   await countRequest(store, user, { limit: 5, windowMs: 60_000 }) // throws RateLimited
+//
+// A user can make twice `limit` requests in a burst, at the end of one window and the start of the
+// next. Even a refused request costs a write, so this suits logins or orders, but cannot stop a
+// flood. In an outage, the call rejects with `TIMEOUT`, and the request may still count.
 
 export class RateLimited extends Error {
   /** @param {number} retryAfterMs */

@@ -1,5 +1,11 @@
 // A registry of the running instances of a service. Each one keeps a key with a lease, so the key
-// is deleted if the instance fails.
+// is deleted if the instance fails. That takes up to `ttl`, so try another address when a request
+// fails. Both functions throw when the signal aborts, or when the store closes.
+//
+//   register(store, 'api', address).catch((error) => {
+//     if (error.code !== 'CLOSED') throw error
+//   })
+//   for await (const addresses of discover(store, 'api')) pool.replace(addresses)
 import { once } from 'node:events'
 
 /** @import { Keyspace, Store } from 'kontiki' */

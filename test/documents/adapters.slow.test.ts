@@ -16,7 +16,6 @@ const printedNames = [
   'fastifySessionStore',
   'createAdapter',
   'rateLimitStore',
-  'RateLimiterKontiki',
 ]
 
 let project = ''
@@ -27,6 +26,10 @@ beforeAll(async () => {
     const { code } = blocks.find((block) => block.code.includes(name)) ?? expect.fail(name)
     writeFileSync(join(project, `${name}.mjs`), code)
   }
+  const recipe = readText('examples/recipes/rate-limiter-flexible.mjs')
+  const settings = "storeClient: store, keyPrefix: 'rate-limits/uploads', points: 50, duration: 60"
+  const use = `export const limiter = new RateLimiterKontiki({ ${settings} })`
+  writeFileSync(join(project, 'RateLimiterKontiki.mjs'), recipe + use)
   const instance = readText('test/documents/adapters/instance.mts')
   writeFileSync(join(project, 'instance.mjs'), transformSync('instance.mts', instance).code)
 }, 600_000)

@@ -6,18 +6,26 @@ import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { readText, root } from '../tidy/tree.ts'
+import { outputsOf } from './pages.ts'
 
 const readme = readText('examples/README.md')
-const files = readdirSync(join(root, 'examples')).filter((file) => /\.m[jt]s$/.test(file))
+const entries = readdirSync(join(root, 'examples'))
+const files = entries.filter((file) => /\.m[jt]s$/.test(file))
 const programs = files.filter((file) => readText(`examples/${file}`).includes("from 'kontiki"))
 
 test('the README lists each example, with the output of those that embed servers', () => {
   expect(programs.length).toBeGreaterThanOrEqual(5)
-  const sections = readme.split(/^## /m)
-  for (const file of files) {
-    const section = sections.find((one) => one.startsWith(`[${file}](${file})`))
-    expect(section, file).toMatch(programs.includes(file) ? /^```\n.*^```$/ms : /./)
+  const below = ['recipes', 'applications'].flatMap((folder) => {
+    return readdirSync(join(root, 'examples', folder)).map((file) => `${folder}/${file}`)
+  })
+  for (const path of [...entries.filter((name) => name !== 'README.md'), ...below]) {
+    expect(readme).toContain(`](${path}`)
   }
+  expect(
+    outputsOf(readme)
+      .map(([file]) => file)
+      .sort(),
+  ).toEqual(programs.sort())
 })
 
 test('no two examples use the same ports', () => {

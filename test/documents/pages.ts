@@ -16,6 +16,12 @@ export function blocksOf(page: string): Block[] {
   return fenced.map(([, language = '', code = '']) => ({ language, code }))
 }
 
+/** Returns the programs of examples/README.md whose paragraph is followed by their output. */
+export function outputsOf(readme: string): [file: string, output: string][] {
+  const shown = readme.matchAll(/^\[(\S+)\](?:.+\n)+\n```\n([^`]*)```$/gm)
+  return [...shown].map(([, file = '', output = '']) => [file, output])
+}
+
 /**
  * Creates a folder for the running test, in which this clone is installed as `kontiki`. `others`
  * has the folders of further packages, by their names.

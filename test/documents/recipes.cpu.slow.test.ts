@@ -1,12 +1,10 @@
 /** The recipes of the examples, on simulated clusters whose servers and programs fail. */
 import { join } from 'node:path'
 import { openCluster } from '@kontiki/testing'
-import { bytesCodec, type Store } from 'kontiki'
+import { bytesCodec } from 'kontiki'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { Instances } from '../harness/instances.ts'
 import { waitFor } from '../harness/waiting.ts'
-import { readText } from '../tidy/tree.ts'
-import { blocksOf } from './pages.ts'
 
 /** These recipes are JavaScript, without types. */
 const recipe = (name: string) => import(join(import.meta.dirname, `../../examples/recipes/${name}`))
@@ -35,13 +33,6 @@ function inBackground(task: Promise<unknown>): void {
   task.catch((error) => expect(error).toMatchObject({ code: 'CLOSED' }))
 }
 
-function registerAsPrinted(store: Store, address: string): void {
-  const blocks = blocksOf(readText('examples/README.md'))
-  const { code } = blocks.find((block) => block.code.includes('register(')) ?? expect.fail()
-  const scope = { register, store, address, signal: new AbortController().signal }
-  new Function(...Object.keys(scope), code)(...Object.values(scope))
-}
-
 test.each(['5m', '0 * * * *', 1.5, undefined])('cron refuses the period %j', (period) => {
   expect(() => runCron(open(1).ada, 'report', period, () => {})).toThrow('whole seconds')
 })
@@ -57,7 +48,7 @@ test('the registry and the configuration work in real members, of which one rest
   const start = async (name: string) => {
     const store = await instances.open(name)
     await store.ready()
-    registerAsPrinted(store, name)
+    inBackground(register(store, 'api', name))
     return { store, config: await followConfig(store, 'config', ({ price = 10 }) => price) }
   }
   const [a, b] = await Promise.all([start('a'), start('b'), start('c')])

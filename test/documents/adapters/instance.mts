@@ -12,7 +12,7 @@ await store.ready()
 const app = express()
 const httpServer = createServer(app)
 
-/** Runs a block of the guide, which the test has saved as a module. */
+/** Runs a block of the guide or a recipe, which the test has saved as a module. */
 function runPrinted(name: string) {
   Object.assign(globalThis, { app, httpServer, store })
   return import(`./${name}.mjs`)

@@ -1,4 +1,4 @@
-// Two versions of express-rate-limit, and the guide's recipe for rate-limiter-flexible.
+// Two versions of express-rate-limit, and the recipe for rate-limiter-flexible.
 import { once } from 'node:events'
 import type { AddressInfo } from 'node:net'
 import express from 'express'

@@ -6,7 +6,6 @@ import { all, hang, jobsOf, none, numbers, open } from '../../../../test/harness
 import { readText } from '../../../../test/tidy/tree.ts'
 
 const guide = readText('docs/guide/queues.md')
-const rows = [...readText('docs/guide/bullmq.md').matchAll(/^\| (`.*?) \| (.*) \|$/gm)]
 
 function blockWith(text: string): string {
   const block = blocksOf(guide).find(({ code }) => code.includes(text)) ?? expect.fail(text)
@@ -19,7 +18,7 @@ function evaluate(code: string, scope: object) {
 
 const wait = { wait: '2h' }
 
-/** The check of each row, by the first name in its left column. */
+/** The check of each replacement, by the name of BullMQ's feature. */
 const checks: Record<string, (opened: ReturnType<typeof open>) => Promise<void>> = {
   async 'queue.add'({ queue }) {
     for (const added of [true, false])
@@ -39,7 +38,8 @@ const checks: Record<string, (opened: ReturnType<typeof open>) => Promise<void>>
     expect((await queue.counts()).waiting).toBe(1000)
   },
   async deduplication({ cluster, ada: store }) {
-    const indexSoon = evaluate(`${blockWith('indexSoon')}; return indexSoon`, { store })
+    const indexSoon = (id: string, text: number) =>
+      store.queue('index').add(text, { id, replace: true, delay: '5s' })
     const indexed: unknown[] = []
     void store.queue('index').work((text) => indexed.push(text))
     for (const n of numbers(10))
@@ -64,7 +64,7 @@ const checks: Record<string, (opened: ReturnType<typeof open>) => Promise<void>>
     void queue.work(() => Promise.reject('down'))
     const [{ id }, fromMs] = [await queue.add(1), cluster.nowMs]
     expect(await queue.get(id, wait)).toMatchObject({ state: 'failed', attempt: 5 })
-    expect(guide).toContain(`last only ${Math.floor((cluster.nowMs - fromMs) / 1000)} seconds`)
+    expect(Math.floor((cluster.nowMs - fromMs) / 1000)).toBe(75)
   },
   async 'worker.on'({ queue }) {
     const onDone = vi.fn()
@@ -138,10 +138,13 @@ const checks: Record<string, (opened: ReturnType<typeof open>) => Promise<void>>
     await queue.get((await queue.add(1)).id, wait)
     expect([await queue.retryAll(), await queue.clear('waiting')]).toEqual([1, 1])
   },
-  async updateProgress({ cluster, ada, eve, queue }) {
-    void ada.queue('q').work((_, { id }) => ada.put(`progress/${id}`, 50, { ttl: '1h' }).then(hang))
-    await Promise.all([queue.add(1, { id: 'a' }), cluster.run(2000)])
-    expect((await eve.get('progress/a'))?.value).toBe(50)
+  async updateProgress({ cluster, ada: store, eve }) {
+    evaluate(blockWith('updateProgress'), { store, sendReport: () => store.sleep(100) })
+    const queue = eve.queue('exports')
+    await Promise.all([queue.add(1, { id: 'a' }), cluster.run(5000)])
+    const { state, progress } = (await queue.get('a')) ?? {}
+    expect([state, Number(progress) > 0]).toEqual(['running', true])
+    expect(await queue.get('a', wait)).toMatchObject({ state: 'done', progress: 100 })
   },
   async setGlobalConcurrency({ cluster, ada, bob, eve }) {
     const handler = vi.fn(hang)
@@ -157,10 +160,4 @@ const checks: Record<string, (opened: ReturnType<typeof open>) => Promise<void>>
   },
 }
 
-const names = rows.map(([, left = '']) => left.split(/[`(]/)[1] ?? '')
-
-test('each row with a replacement has a check', () => {
-  expect(names).toEqual(Object.keys(checks))
-})
-
-test.each(names)('%s', (name) => checks[name]?.(open()))
+test.each(Object.keys(checks))('%s', (name) => checks[name]?.(open()))

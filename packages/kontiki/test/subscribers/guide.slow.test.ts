@@ -1,28 +1,20 @@
-/** The guide's stream of server-sent events, as it is printed there. */
+/** The recipe that forwards a channel as server-sent events. */
 import { once } from 'node:events'
-import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
+import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
+import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
-import { blocksOf } from '../../../../test/documents/pages.ts'
 import { waitFor } from '../../../../test/harness/waiting.ts'
-import { readText } from '../../../../test/tidy/tree.ts'
-import { type Channel, connectStore, openStore, type Store } from '../../src/index.ts'
+import { root } from '../../../../test/tidy/tree.ts'
+import { connectStore, openStore, type Store } from '../../src/index.ts'
 
-type Route = (channel: Channel, request: IncomingMessage, response: ServerResponse) => Promise<void>
-
-/** Returns the guide's function, with a faster timer. */
-function printedRoute(): Route {
-  const blocks = blocksOf(readText('docs/guide/channels.md'))
-  const { code = '' } = blocks.find((block) => block.code.includes('streamEvents')) ?? {}
-  const body = `${code.replace(/^import .*|^export /gm, '')}\nreturn streamEvents`
-  return new Function('once', 'setInterval', body)(once, (send: () => void) =>
-    setInterval(send, 20),
-  )
-}
+/** The recipe is JavaScript, without types. */
+const { streamEvents } = await import(join(root, 'examples/recipes/event-stream.mjs'))
 
 async function startInstance(store: Store) {
-  const route = printedRoute()
-  const server = createServer((request, response) => route(store.channel('c'), request, response))
+  const server = createServer((request, response) => {
+    return streamEvents(store.channel('c'), request, response, { renewalMs: 20 })
+  })
   await once(server.listen(0, '127.0.0.1'), 'listening')
   const crash = (): void => server.close().closeAllConnections()
   onTestFinished(crash)
