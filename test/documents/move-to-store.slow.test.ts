@@ -1,26 +1,25 @@
-/** Follows the error of `openStore`, and the manual's way from `openDatabase` and `openServer`. */
+/** Follows the error of `openStore`, and the recipe's way from `openDatabase` and `openServer`. */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { freePorts, Program } from '@kontiki/testing/internal/process/index.js'
 import { expect, test } from 'vitest'
 import { provideDriver } from '../../scripts/sqlite/driver.ts'
 import { readText } from '../tidy/tree.ts'
-import { blocksOf, linkedProject } from './pages.ts'
+import { linkedProject } from './pages.ts'
 
-const page = 'docs/operations/troubleshooting.md'
-const [moveDatabase, extendMachine, moveMachine] = blocksOf(
-  readText(page).split('# Move to openStore')[1] ?? '',
-)
+const recipe = 'examples/recipes/move-to-store.mjs'
 
 /** Runs the steps in one program, each in its own scope. Resolves with the printed lines. */
-async function run(cwd: string, declarations: string, steps: unknown[]): Promise<string[]> {
+async function run(cwd: string, declarations: string, steps: string[]): Promise<string[]> {
   const program = `
     import { writeFileSync } from 'node:fs'
-    import { CommandRefused, defineMachine, openServer, openStore } from 'kontiki'
+    import { defineMachine, openServer, openStore } from 'kontiki'
     import { defineDatabase, openDatabase } from 'kontiki/sqlite'
+    import { guests, moveDatabase, moveGuests } from './recipe.mjs'
     const printError = ({ code, message }) => console.log(code, message)
     ${declarations}
     ${steps.map((step) => `{\n${step}\n}`).join('\n')}`
+  writeFileSync(join(cwd, 'recipe.mjs'), readText(recipe))
   writeFileSync(join(cwd, 'app.mjs'), program)
   const ended = await new Program([process.execPath, 'app.mjs'], { cwd }).end(120_000)
   expect(ended.status, ended.stderr).toBe(0)
@@ -48,7 +47,7 @@ test('a database moves with its counters and migrations, also after a wrong edit
      await store?.ready().catch(() => {})
      await store?.close().catch(() => {})
      writeFileSync('data/machine', 'defineDiskMachine')`,
-    moveDatabase?.code,
+    `await moveDatabase('data', 'new-data', migrations)`,
     `const store = await openStore({ dataDir: 'new-data', machines })
      const { db } = store.machines
      await store.lock('guests', () => db.run("INSERT INTO guests (name) VALUES ('Di')"))
@@ -57,60 +56,39 @@ test('a database moves with its counters and migrations, also after a wrong edit
     `await openDatabase({ dataDir: 'new-data', migrations }).catch(printError)`,
   ])
   expect(refusal).toMatch(/^OTHER_MACHINE .* of openDatabase.*db\.backup and db\.import/)
-  expect(refusal).toContain(`${page}#move-to-openstore`)
+  expect(refusal).toContain(recipe)
   expect(rows).toBe('1,Ada 2,Bob 4,Di')
   expect(reverseRefusal).toMatch(/^OTHER_MACHINE .* of openStore/)
 })
 
-test("the guide's state machine moves with its state", async () => {
-  const guide = readText('docs/guide/state-machines.md')
+test('a state machine moves with its state, and its ids stay unique', async () => {
   const declarations = `
-    const definition = ${/defineMachine\((\{.*?^\})\)/ms.exec(guide)?.[1]}
     const servers = { a: '127.0.0.1:${(await freePorts(1))[0]}' }
-    const machine = defineMachine(definition)`
-  const [refusal, owner] = await run(linkedProject(), declarations, [
-    `const settings = { id: 'a', servers, dataDir: 'data', bootstrap: true }
-     const server = await openServer({ ...settings, machine })
-     await server.commands.take({ seat: '12A', name: 'Ada' })
-     await server.close()`,
-    `const machines = { seats: machine }
-     await openStore({ id: 'a', servers, dataDir: 'data', machines }).catch(printError)`,
-    `${extendMachine?.code}
-     const deployed = await openServer({ id: 'a', servers, dataDir: 'data', machine: seats })
-     while (await deployed.queries.dump().then(() => false, ({ code }) => code === 'NOT_ACTIVE'));
-     await deployed.close()
-     ${moveMachine?.code}
-     const moved = await openStore({ dataDir: 'new-data', machines: { seats } })
-     console.log(await moved.lock('seats', () => moved.machines.seats.queries.owner('12A')))
-     await moved.close()`,
-  ])
-  expect(refusal).toMatch(/^OTHER_MACHINE .* of openServer.*a query and a command/)
-  expect(refusal).toContain(`${page}#move-to-openstore`)
-  expect(owner).toBe('Ada')
-})
-
-test("the manual's ids from the log index stay unique after a move", async () => {
-  const newId = /compute new ids as `(.*?)`/.exec(readText(page))?.[1]
-  const declarations = `
+    const settings = { id: 'a', servers, dataDir: 'data' }
     const machine = defineMachine({
       version: 1,
-      state: () => ({}),
-      commands: {
-        newId: (state, _, context) => ${newId},
-        load: (state, highestId) => void (state.idBase = highestId),
-      },
+      state: () => ({ names: new Map() }),
+      commands: { add: (state, name, { index }) => (state.names.set(index, name), index) },
     })
-    const servers = { a: '127.0.0.1:${(await freePorts(1))[0]}' }
     let highestId`
-  const [step] = await run(linkedProject(), declarations, [
-    `const old = await openServer({ id: 'a', servers, dataDir: 'data', bootstrap: true, machine })
-     for (let i = 0; i < 30; i++) highestId = await old.commands.newId()
+  const [refusal, count, step] = await run(linkedProject(), declarations, [
+    `const old = await openServer({ ...settings, bootstrap: true, machine })
+     for (let i = 0; i < 30; i++) highestId = await old.commands.add('Ada')
      await old.close()`,
-    `const store = await openStore({ dataDir: 'new-data', machines: { machine } })
-     const { commands } = store.machines.machine
-     await commands.load(highestId)
-     console.log(String((await commands.newId()) - highestId))
+    `await openStore({ ...settings, machines: { guests } }).catch(printError)`,
+    `const deployed = await openServer({ ...settings, machine: guests })
+     while (await deployed.queries.dump().then(() => false, ({ code }) => code === 'NOT_ACTIVE'));
+     await deployed.close()`,
+    `await moveGuests(settings, 'new-data')`,
+    `const store = await openStore({ dataDir: 'new-data', machines: { guests } })
+     const { commands, queries } = store.machines.guests
+     const id = await store.lock('guests', () => commands.add('Bob'))
+     console.log(String((await queries.dump()).length))
+     console.log(String(id - highestId))
      await store.close()`,
   ])
+  expect(refusal).toMatch(/^OTHER_MACHINE .* of openServer.*a query and a command/)
+  expect(refusal).toContain(recipe)
+  expect(count).toBe('31')
   expect(Number(step)).toBeGreaterThan(0)
 })

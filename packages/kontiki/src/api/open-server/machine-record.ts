@@ -203,7 +203,7 @@ function wayToStore(stored: MachineKind): string {
   const means = stored === 'defineDiskMachine' ? 'db.backup and db.import' : 'a query and a command'
   return (
     `to move to openStore, copy the data into a new directory with ${means} ` +
-    '(docs/operations/troubleshooting.md#move-to-openstore)'
+    '(see examples/recipes/move-to-store.mjs)'
   )
 }
 
