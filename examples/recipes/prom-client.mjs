@@ -30,7 +30,7 @@ function createHistogram(name, { description, advice }) {
     name: `${rename(name)}_seconds`,
     help: description,
     labelNames,
-    buckets: advice.explicitBucketBoundaries,
+    buckets: advice?.explicitBucketBoundaries ?? [],
   })
   return { record: (seconds, attributes) => histogram.observe(labelsOf(attributes), seconds) }
 }

@@ -1,4 +1,4 @@
-/** The code of docs/operations/monitoring.md works as it is printed. */
+/** The example and the recipes of docs/operations/monitoring.md work as they are printed. */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { beforeAll, expect, test } from 'vitest'
@@ -9,10 +9,8 @@ import { readText, root } from '../tidy/tree.ts'
 
 beforeAll(provideDriver, 900_000)
 
-/** Saves the block that contains `marker` as snippet.mjs. Returns the output of `program`. */
-async function run(marker: string, program: string): Promise<string> {
-  const blocks = blocksOf(readText('docs/operations/monitoring.md'))
-  const { code } = blocks.find((one) => one.code.includes(marker)) ?? expect.fail(marker)
+/** Saves `code` as snippet.mjs. Returns the output of `program`. */
+async function run(code: string, program: string): Promise<string> {
   const cwd = linkedProject({
     '@opentelemetry': join(root, 'node_modules/@opentelemetry'),
     'prom-client': join(root, 'node_modules/prom-client'),
@@ -39,7 +37,8 @@ test('the first example reports its lock and its put', async () => {
   const program = `${startSdk}
     await import('./snippet.mjs')
     console.log(spans.map(({ name }) => name).join())`
-  expect(await run('getTracer', program)).toMatch(/^kontiki\.lock,.*kontiki\.store\.put/)
+  const { code = '' } = blocksOf(readText('docs/operations/monitoring.md'))[0] ?? {}
+  expect(await run(code, program)).toMatch(/^kontiki\.lock,.*kontiki\.store\.put/)
 })
 
 test('a job continues the trace of its own request', async () => {
@@ -61,7 +60,7 @@ test('a job continues the trace of its own request', async () => {
     const parents = named('kontiki.store.put').map((span) => nameOf(span.parentSpanContext))
     const links = named('process mails').map((span) => nameOf(span.links[0]?.context))
     console.log(JSON.stringify({ parents, links }))`
-  expect(JSON.parse(await run('addTraced', program))).toEqual({
+  expect(JSON.parse(await run(readText('examples/recipes/job-traces.mjs'), program))).toEqual({
     parents: ['ada', 'bob', 'process mails'],
     links: ['ada', 'bob', null],
   })
@@ -84,7 +83,7 @@ test('prom-client gets the metrics of two stores, with their queues and SQL', as
     await stores[0].machines.db.transaction(() => {})
     console.log(await register.metrics())
     await Promise.all(stores.map((store) => store.close()))`
-  const output = await run('prom-client', program)
+  const output = await run(readText('examples/recipes/prom-client.mjs'), program)
   expect(output).toMatch(/^kontiki_server_can_serve\{.*\} 1$/m)
   expect(output).toMatch(/^kontiki_queue_jobs\{queue="mails",state="waiting"\} 1$/m)
   expect(output).toMatch(/^kontiki_store_operation_duration_seconds_count\{.*"put"\} 2$/m)

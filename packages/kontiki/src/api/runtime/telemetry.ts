@@ -15,7 +15,10 @@ import {
   spanKinds,
 } from './spans.ts'
 
-/** Where a server, a client or a store reports its operations. See docs/reference/monitoring.md. */
+/**
+ * Where a server, a client or a store reports its operations: any objects with the methods of
+ * OpenTelemetry's tracer and meter, which must not throw. See docs/reference/monitoring.md.
+ */
 export interface Telemetry {
   /** Receives a span for each operation: `trace.getTracer('kontiki')`. */
   readonly tracer?: TelemetryTracer | undefined
