@@ -217,7 +217,7 @@ Defaults are in parentheses.
 
 ${helpLines({ ...generalFlags, ...programFlags })}
 
-For clients at URLs with https:// or unixs:// (see docs/reference/etcd.md):
+For clients at URLs with https:// or unixs:// (see docs/guide/etcd.md):
 
 ${helpLines(clientTlsFlags)}
 

@@ -1,7 +1,7 @@
 /**
  * The flags of `kontiki-etcd` for TLS. They follow the rules of etcd, so that its certificates can
  * stay in use: clients and peers have separate files, and a certificate proves a host, not the name
- * of a member. docs/reference/etcd.md describes them.
+ * of a member. docs/guide/etcd.md describes them.
  */
 import { constants, X509Certificate } from 'node:crypto'
 import { lookup, reverse } from 'node:dns/promises'

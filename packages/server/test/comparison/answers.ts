@@ -1,6 +1,12 @@
 /**
- * Brings answers into a form in which they can be compared. Everything that it leaves out or
- * excuses is listed under "Answers" in docs/reference/etcd.md.
+ * Brings answers into a form in which they can be compared. docs/guide/etcd.md lists the
+ * differences from the current version of etcd. Kontiki follows that version, so unlike in 3.4:
+ *
+ * - A transaction with several faults fails with the error of the first one. If a put needs both a
+ *   lease and a key that do not exist, the error names the lease.
+ * - A watch that starts at the last compaction receives the deletions of that revision.
+ * - A watch receives progress notifications only when it has caught up.
+ * - A watch with a negative start revision is refused.
  */
 import type { Given, Message } from '../../src/etcd/protocol/messages.ts'
 import { leaseIds, type Request } from './requests.ts'
