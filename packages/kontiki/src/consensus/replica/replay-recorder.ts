@@ -334,6 +334,6 @@ function differentStateError(
     `server ${id} has stopped, because its state${machine && ` of ${machine}`} after entry ` +
       `${index} differs from that of ${others.join(', ')}: the members run different rules, or ` +
       `the program ${nondeterminism}; the data is kept, so correct the program and start it; ` +
-      'if this error recurs, see "States that differ" in docs/operations/troubleshooting.md',
+      'if this error recurs, see docs/operations/troubleshooting.md#members-have-different-data',
   )
 }
