@@ -16,7 +16,10 @@ import { quoted, warnOnce } from '../settings/index.ts'
 import { define, flag } from './state-objects.ts'
 
 export interface Upgrade {
-  /** The initial state of the previous version; undefined if the log does not contain it. */
+  /**
+   * The initial state of the previous version; undefined if the log does not contain it. Every
+   * field of `after` that the state lacks then counts as new, even if a command has deleted it.
+   */
   readonly before: unknown
   /** Returns a copy of the initial state of the new version; undefined if the log lacks it. */
   readonly after: () => unknown

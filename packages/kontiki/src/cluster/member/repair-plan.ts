@@ -1,7 +1,6 @@
 /**
- * Decides how a member repairs damage, and so which of its data it discards. The table in
- * docs/operations/data-directories.md shows the same decisions to operators.
- * docs/internals/safety.md explains why they are safe.
+ * Decides how a member repairs damage, and so which of its data it discards.
+ * docs/internals/safety.md explains why these decisions are safe.
  */
 
 /** What is damaged. Here `state` means the files of the member's on-disk state machines. */
