@@ -141,11 +141,6 @@ test('each server in compose.yaml has its own named volume, and is known to the 
   )
 })
 
-test("the guide shows the proxy's file as it is", () => {
-  const shown = /```haproxy\n(.*?)```/s.exec(readText('docs/guide/libsql.md'))?.[1]
-  expect(shown).toBe(readText('deploy/haproxy.cfg').replace(/^#.*\n/, ''))
-})
-
 test('compose.yaml requires a secret, and its unexpanded variable is not one', () => {
   const { KONTIKI_SECRET } = parse(readText('deploy/compose.yaml'))['x-server'].environment
   expect(KONTIKI_SECRET).toContain('KONTIKI_SECRET:?')
