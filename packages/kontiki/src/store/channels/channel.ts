@@ -89,6 +89,11 @@ export class Channel<Message = unknown> {
    * subscribers get the same sequence. If messages may be missing, the iteration throws a
    * {@link StoreError} with the code `compacted`.
    *
+   * Without `after`, a client, a worker process or a member that has just started finds its
+   * beginning by timestamps. It can miss a message of its first moments if the sender's clock is
+   * over half a second behind, or if `historyMs` is under a minute. If its member's host fails, a
+   * client that makes no other calls receives its messages up to 15 seconds late.
+   *
    * @example
    * ```ts
    * for await (const { id, message } of store.channel('chat').subscribe({ signal })) {

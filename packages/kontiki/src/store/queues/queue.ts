@@ -142,6 +142,10 @@ export class Queue<Input = unknown, Result = unknown, Value = unknown> {
    * not hold or, without `replace`, if a job with this id is waiting, running or done. Then nothing
    * has changed. Rejects with `noSpace` if the store would use more than 80 % of its quota.
    *
+   * After an error with the outcome `unknown`, repeat the call with the error's `jobId` as the
+   * `id`. `replace` resets a job's attempts. If that job is running, the `changes` of the run are
+   * still made, but its result is discarded. The instances' own clocks decide when a `delay` ends.
+   *
    * @example
    * ```ts
    * const mails = store.queue<{ to: string }>('mails')
@@ -248,6 +252,11 @@ export class Queue<Input = unknown, Result = unknown, Value = unknown> {
    * `onDone` or `onError` until the end of `grace`, and at least three seconds. So these must not
    * await the returned promise.
    *
+   * Give all workers the same `attempts` and `backoff`, because the worker that ends an attempt
+   * applies its own. A handler that continues after `timeLimit` or `cancel` no longer counts
+   * towards `concurrency`. If the only worker crashes, its jobs stay `running` until another
+   * starts.
+   *
    * @example
    * ```ts
    * store.queue<string>('signups').work(async (user, { changes }) => {
@@ -329,6 +338,9 @@ export class Queue<Input = unknown, Result = unknown, Value = unknown> {
   /**
    * Iterates over the jobs in one state, or over the waiting jobs that are `due`, `delayed` or
    * `retrying`. It reads some at a time, so it can miss a job whose state changes meanwhile.
+   *
+   * With `newestFirst`, the member sorts all jobs of the state for each read, so leave that setting
+   * out to read a large queue completely.
    *
    * @example
    * ```ts
