@@ -1,7 +1,12 @@
 /**
  * Resolves the servers' names to addresses. They determine where to bind, where to send, and which
  * server a datagram comes from (rule C5 in course/src/conformance/rules.ts). A name is resolved
- * again only after a failure. course/udp.md explains the choice of addresses.
+ * again only after a failure, or when an unknown address uses that server's port.
+ *
+ * The socket is IPv4 if all servers have such an address, and otherwise IPv6 if all have that. A
+ * mixed cluster gets a socket for each family. A source is compared with all addresses of all
+ * servers. On loopback a unique port is enough, because a socket that is bound to all addresses
+ * sends from 127.0.0.1.
  */
 import { isIP, isIPv4, SocketAddress } from 'node:net'
 import { assert } from 'kontiki/internal/base/assert.js'

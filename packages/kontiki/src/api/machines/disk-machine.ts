@@ -67,14 +67,19 @@ export interface DiskSnapshot {
 /**
  * The open files of an on-disk state machine. A method that takes longer than a few milliseconds
  * must return a promise, and do its work outside of the event loop.
+ *
+ * The files are in `machines/NAME` of the data directory, or in `machines/main` with `openServer`.
+ * If they lack a write that `sync` has made durable, the server replaces them by the state of the
+ * other servers.
  */
 export interface DiskState {
   /** Returns the last command that the files contain. Called after `open` and `restore`. */
   stored(): MaybePromise<StoredCommands>
   /**
-   * Executes commands in order, and returns their results. It may stop early, after at least one.
-   * It must store their effects, each result with its index, and the last index atomically, but
-   * need not sync them. Batches differ between servers, which must not affect results or state.
+   * Executes up to 256 commands in order, and returns their results. It may stop early, after at
+   * least one. It must store their effects, each result with its index, and the last index
+   * atomically, but need not sync them. Batches differ between servers, which must not affect
+   * results or state. Keep results small, because each session holds thousands of them in memory.
    *
    * A command that fails has a result too. An exception must leave the state unchanged. If its code
    * is `ENOSPC`, the batch is retried each second. Any other exception stops this server.
@@ -95,14 +100,16 @@ export interface DiskState {
   /**
    * Returns the state with its index, exactly as of this call, for another server or a backup. No
    * batch begins until this has resolved, and later batches must not change the chunks. A server
-   * that stops reading early calls the iterator's `return`. If the iterator throws, the copy is not
-   * used. `isForMember` is true if the copy will replace the state of another server. As in `sync`,
-   * the results up to the index `forgetThrough` can be deleted.
+   * that stops reading early calls the iterator's `return`. After an exception, the server warns
+   * with `SNAPSHOT_FAILED`, and tries again later. `isForMember` is true if the copy will replace
+   * the state of another server. As in `sync`, the results up to the index `forgetThrough` can be
+   * deleted.
    */
   snapshot(isForMember?: boolean, forgetThrough?: number): MaybePromise<DiskSnapshot>
   /**
    * Replaces the state by the chunks of a snapshot, atomically and durably. If the iterator throws,
-   * keep the old state and rethrow the exception. Any other exception stops this server.
+   * keep the old state and rethrow the exception. After an exception with the code `ENOSPC`, the
+   * call is repeated. Any other exception stops this server.
    */
   restore(chunks: AsyncIterable<Uint8Array>): Promise<void>
   /**

@@ -5,7 +5,10 @@ import { isPlainObject } from '../../base/realms.ts'
 import type { ApplyContext } from '../../consensus/state-machine/index.ts'
 import { quoted, warnOfIgnored } from '../settings/index.ts'
 
-/** Information about a command, the same on every server. */
+/**
+ * Information about a command, the same on every server. Read it only while the command runs, and
+ * pass the object itself to helpers: a copy such as `{ ...context }` lacks the time and the seed.
+ */
 export interface CommandContext extends ApplyContext {
   /**
    * The version that the cluster uses. It is at most that of this program, and lower until all

@@ -1,6 +1,9 @@
 /**
  * Finds the functions that a function refers to, directly or through others, without running any of
  * them. JavaScript hides the variables of a closure, so V8's inspector reads them.
+ *
+ * The search follows names in the source. So it misses a method of the state, a function in a Map,
+ * and one that is assigned after the search. Without an inspector, as on Bun, it finds no helper.
  */
 import { types } from 'node:util'
 

@@ -27,8 +27,14 @@ export interface RecoveredLog {
 
 /**
  * Copies a member's data into a new cluster of one, which the old members cannot enter. Use it for
- * a backup, or after a majority is lost. All entries of the log count as committed. Among several
- * survivors, choose the highest `lastTerm`, and then the highest `lastIndex`. It closes no storage.
+ * a backup, or after a majority is lost. It closes no storage.
+ *
+ * All entries of the log count as committed, so a command whose call never resolved may take
+ * effect. If several members have survived, recover each into a storage of its own, and choose the
+ * copy with the highest `lastTerm`, and then the highest `lastIndex`. Erase the old storages.
+ *
+ * The new cluster uses the indexes of lost entries again. If they serve as fencing tokens, stop the
+ * holders of old tokens, and reset the highest token that each external system remembers.
  *
  * @example
  * ```ts

@@ -36,7 +36,12 @@ const noteOfAcceptance =
   'the member accepts this state because snapshots.acceptChangedReplay is true, and the next ' +
   'snapshot makes the change final; remove that setting after this start'
 
-/** Decides whether a changed replay stops the server or causes a warning. */
+/**
+ * Decides whether a changed replay stops the server or causes a warning. By default it only warns
+ * where the earlier record proves no mistake: if only the bytes of a program's own snapshot differ,
+ * if no majority had agreed on the record, or if a record that is not binding may depend on the
+ * clock or the runtime.
+ */
 export class ReplayCheck {
   readonly runtime: number
   /** The setting `acceptChangedReplay`. */
