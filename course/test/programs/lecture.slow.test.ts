@@ -15,12 +15,20 @@ function commandsIn(text: string): string[][] {
   const blocks = [...text.matchAll(/^```\n(.*?)^```/gms)].map(([, block = '']) => block)
   return blocks
     .flatMap((block) => block.split('\n'))
-    .filter((line) => line.startsWith('bin/kontiki.js '))
-    .map((line) => (line.split(/ {2,}/)[0] as string).split(' '))
+    .filter((line) => line.startsWith('node bin/kontiki.js '))
+    .map((line) => (line.split(/ {2,}/)[0] as string).split(' ').slice(1))
 }
 
 const lecture = read('course/lecture.md')
-const experiments = commandsIn(lecture)
+const experiments = commandsIn(lecture).filter((words) => words[1] === 'experiment')
+
+/** Each section that runs scenarios or the simulator, with the output that it says to look for. */
+const demonstrations = lecture.split(/^#+ /m).flatMap((section) => {
+  const commands = commandsIn(section).filter((words) => words[1] !== 'experiment')
+  const advice = section.slice(section.indexOf('Look for '))
+  const quoted = [...advice.matchAll(/`([^`]+)`/g)].map(([, text = '']) => text)
+  return commands.length === 0 ? [] : [{ title: section.split('\n')[0], commands, quoted }]
+})
 
 let listed: { name: string; trials: number | null }[] = []
 
@@ -30,8 +38,7 @@ beforeAll(async () => {
 
 describe('course/lecture.md', () => {
   test('answers ten questions, each with a command and a link to the page', () => {
-    // The last section has the other common questions, which have no experiment.
-    const sections = lecture.split(/^## /m).slice(1, -1)
+    const sections = lecture.split(/^## /m).filter((section) => /^L\d/.test(section))
     expect(sections.map((section) => section.split(' ')[0])).toEqual(
       Array.from({ length: 10 }, (_, i) => `L${i + 1}`),
     )
@@ -71,6 +78,16 @@ describe('the commands', () => {
     expect(stdout).toMatch(/\n\nConclusion\n\n(.+\n)+$/)
     expect(stdout.split('\n').length).toBeGreaterThan(10)
     expect(stdout.split('\n').filter((line) => line.length > 120)).toEqual([])
+  })
+
+  test.each(demonstrations)('$title', async ({ commands, quoted }) => {
+    let output = ''
+    for (const words of commands) {
+      const { status, stdout, stderr } = await runNode(words)
+      expect({ status, stderr }).toEqual({ status: 0, stderr: '' })
+      output += stdout
+    }
+    expect(quoted.filter((text) => !output.includes(text))).toEqual([])
   })
 
   test.each(commandsIn(read('course/alpo.md')))('%s %s %s', async (...words) => {
