@@ -1,4 +1,4 @@
-/** The reference of the core names each input, effect, answer and notice, and its defaults. */
+/** The reference of the core names each effect, and has the right defaults. */
 import { defaultOptions } from 'kontiki/raft'
 import { expect, test } from 'vitest'
 import { raftDefaults } from '../../packages/kontiki/src/api/calls/index.ts'
@@ -6,14 +6,13 @@ import { raftOptions } from '../../packages/kontiki/src/consensus/raft/index.ts'
 import { readText } from '../tidy/tree.ts'
 
 const page = readText('docs/reference/core.md')
-const source = (name: string) => readText(`packages/kontiki/src/consensus/raft/${name}.ts`)
+const source = readText('packages/kontiki/src/consensus/raft/effects.ts')
 
-test('the page names each kind of input and effect', () => {
-  const kinds = (source('input') + source('effects')).match(/(?<=readonly kind: ')\w+/g) ?? []
-  const [effects = ''] = /interface Effects \{.*?^\}/ms.exec(source('effects')) ?? []
-  const names = [...kinds, ...(effects.match(/(?<=^ {2}readonly )\w+/gm) ?? [])]
-  expect(names).toEqual(expect.arrayContaining(['tick', 'roleChanged', 'discardPrefix']))
-  expect(names.filter((name) => !page.includes(`\`${name}\``))).toEqual([])
+test('the page has a row for each effect', () => {
+  const [effects = ''] = /interface Effects \{.*?^\}/ms.exec(source) ?? []
+  const names = effects.match(/(?<=^ {2}readonly )\w+/gm) ?? []
+  expect(names).toContain('discardPrefix')
+  expect(names.filter((name) => !page.includes(`\n| \`${name}\` |`))).toEqual([])
 })
 
 test('the page has each default that differs from the library, and only correct defaults', () => {

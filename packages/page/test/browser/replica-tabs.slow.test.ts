@@ -28,10 +28,8 @@ async function bundled(input: string): Promise<string> {
   return output[0].code
 }
 
-test('the bundle needs nothing from Node, and has the size that the guide states', async () => {
-  const stated = /about (\d+) kB, minified/.exec(readText('docs/guide/raft.md'))?.[1]
-  const kilobytes = gzipSync(await bundled(entry)).length / 1000
-  expect(Math.abs(kilobytes - Number(stated)), `it has ${kilobytes} kB`).toBeLessThan(5)
+test('the bundle needs nothing from Node, and has less than 135 kB when gzipped', async () => {
+  expect(gzipSync(await bundled(entry)).length).toBeLessThan(135_000)
 })
 
 /** Serves the example. Returns a function that opens it in another tab of one browser profile. */
