@@ -4,13 +4,11 @@ import { expect, test } from 'vitest'
 import { filesBelow, readText } from '../tidy/tree.ts'
 
 test('the tables of contents list every page', () => {
-  const contents = ['docs/README.md', 'docs/internals/README.md', 'docs/decisions/README.md']
+  const contents = ['docs/README.md', 'docs/internals/README.md']
   const listed = contents.flatMap((path) => {
     const links = readText(path).match(/(?<=\]\()[^)#]+/g) ?? []
     return links.map((link) => posix.join(posix.dirname(path), link))
   })
   const pages = filesBelow('docs').filter((path) => path.endsWith('.md'))
-  // A pointer stays only because a released program prints its path.
-  const isPointer = (path: string) => readText(path).includes('\n\nThis page has moved: ')
-  expect(pages.filter((path) => !listed.includes(path) && !isPointer(path))).toEqual([])
+  expect(pages.filter((path) => !listed.includes(path))).toEqual([])
 })
