@@ -73,6 +73,16 @@ export function statusCommand(): Command {
       'repeat at this interval, by default every second',
       duration(100, 3_600_000),
     )
+    .addHelpText(
+      'after',
+      `
+Each row is one server's own report, and the servers answer at slightly different moments.
+  lag            the number of committed entries that the server has not applied
+  was leader     the server reports that it leads, but in an earlier term
+  unreachable    the server accepts no connection
+  silent         the server does not answer within --timeout
+  login refused  the login is missing or wrong`,
+    )
     .action((given: StatusFlags) => status(given))
 }
 
