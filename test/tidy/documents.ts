@@ -1,6 +1,6 @@
 /** Rules for documents: every link and every path in them must exist. */
 import { posix } from 'node:path'
-import { exists, filesBelow, type Violation } from './tree.ts'
+import { exists, filesBelow, readText, type Violation } from './tree.ts'
 
 export interface Document {
   readonly path: string
@@ -25,6 +25,7 @@ function anchorsOf(text: string): Set<string> {
 export function linkViolations(
   { path, text }: Document,
   read: (path: string) => string,
+  isFile: (path: string) => boolean = exists,
 ): Violation[] {
   const violations: Violation[] = []
   for (const [line, number] of linesOf(text)) {
@@ -33,7 +34,7 @@ export function linkViolations(
       if (/^[a-z]+:/.test(link)) continue
       const [file = '', anchor = ''] = link.split('#')
       const target = file === '' ? path : posix.join(posix.dirname(path), file)
-      if (!exists(target)) violations.push(`${path}:${number} links to ${link}, which is not there`)
+      if (!isFile(target)) violations.push(`${path}:${number} links to ${link}, which is not there`)
       else if (anchor !== '' && target.endsWith('.md') && !anchorsOf(read(target)).has(anchor)) {
         violations.push(`${path}:${number} links to ${link}, a heading that is not there`)
       }
@@ -43,20 +44,25 @@ export function linkViolations(
 }
 
 const folders = 'src|test|docs|course|bin|scripts|proto|packages|bench|examples'
-const pathInText = new RegExp(`(?<![\\w./-])(?:${folders})/[\\w.*<>/-]*[\\w*/]`, 'g')
+const pathInText = new RegExp(`(?<![\\w./-])(?:${folders})/[\\w.*<>/-]*[\\w*/](#[\\w-]+)?`, 'g')
 
-/** Paths from the root, in documents and in comments; `*` stands for any name. */
+/** Paths from the root, with their headings, in documents and code. `*` stands for any name. */
 export function pathViolations({ path, text }: Document, files: readonly string[]): Violation[] {
   const violations: Violation[] = []
   for (const [line, number] of linesOf(text)) {
     for (const named of new Set(line.match(pathInText))) {
       if (/[<>]/.test(named) || named.includes('NNNN')) continue
-      if (!isThere(named.replace(/\/$/, ''), files)) {
+      const [file = '', anchor] = named.split('#')
+      if (!isThere(file.replace(/\/$/, ''), files) || !hasHeading(file, anchor)) {
         violations.push(`${path}:${number} names ${named}, which is not there`)
       }
     }
   }
   return violations
+}
+
+function hasHeading(path: string, anchor: string | undefined): boolean {
+  return anchor === undefined || !path.endsWith('.md') || anchorsOf(readText(path)).has(anchor)
 }
 
 function isThere(named: string, files: readonly string[]): boolean {

@@ -287,6 +287,14 @@ describe('documents', () => {
     ).toEqual([])
     expect(named('src/nothing/*.ts')).toHaveLength(1)
   })
+
+  test('must not name missing headings, and neither must a message', () => {
+    const named = (text: string) => pathViolations({ path: 'sample.ts', text }, [])
+    expect(named("warn('see docs/README.md#guides.')")).toEqual([])
+    expect(named("warn('see docs/README.md#nothing.')")).toEqual([
+      'sample.ts:1 names docs/README.md#nothing, which is not there',
+    ])
+  })
 })
 
 test('a cited rule must be defined', () => {
