@@ -12,8 +12,11 @@ import { type GivenParams, type PackedTable, type Row, type RunResult, resultOf 
  * no prefix here. Give a column that contains a parameter an alias, or two can get the same name.
  */
 export interface Transaction {
+  /** Runs a statement, and returns its result with the number of changed rows. */
   run<Shape = Row>(sql: string, params?: GivenParams): RunResult<Shape>
+  /** Runs a statement, and returns its rows. */
   all<Shape = Row>(sql: string, params?: GivenParams): Shape[]
+  /** Runs a statement, and returns its first row; undefined if there is none. */
   get<Shape = Row>(sql: string, params?: GivenParams): Shape | undefined
 }
 

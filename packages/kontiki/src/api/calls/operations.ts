@@ -37,7 +37,10 @@ import { onAbort } from './signals.ts'
 
 /** Settings of a single operation. */
 export interface OperationSettings {
-  /** Timeout of this operation. Default: the client's `timeoutMs`. Infinity: no timeout. */
+  /**
+   * Timeout of this operation. Default: the `timeoutMs` of the store or client, unless the call
+   * documents a different one. Infinity: no timeout.
+   */
   readonly timeoutMs?: number | undefined
   /** Aborts the operation, which then fails with the code `ABORTED`. */
   readonly signal?: AbortSignal | undefined
@@ -266,8 +269,8 @@ export function encodeValue<T>(codec: Codec<T>, value: T, what: string): Uint8Ar
 export type CallSettings = Omit<CallOptions, 'timeoutMs'> & OperationSettings
 
 /**
- * Sends a request of the table in packages/kontiki/src/consensus/wire/client-methods.ts. Resolves with the
- * fields of the response, or rejects with a {@link KontikiError}.
+ * Sends a request of the table in packages/kontiki/src/consensus/wire/client-methods.ts.
+ * Resolves with the fields of the response, or rejects with a {@link KontikiError}.
  */
 export function call<M extends ClientMethod>(
   core: Pick<ClientCore, 'call'>,

@@ -141,7 +141,7 @@ export interface Admin {
   /**
    * Makes a member take a snapshot of everything it has applied, and trim its log. Resolves when
    * the snapshot is durable. A value of the form `host:port` is taken as the member's address,
-   * which works even if the cluster has no leader.
+   * which works even if the cluster has no leader. The default timeout is 60 s.
    */
   takeSnapshot(id: ServerId, settings?: OperationSettings): Promise<SnapshotAnswer>
   /**

@@ -99,15 +99,18 @@ export interface KontikiReplica<
   ready(settings?: OperationSettings): Promise<void>
   /**
    * Adds a member that was opened with `join: true`. It is a learner until it has caught up, and
-   * stays one with `votes: false`. This call and the next two time out after 30 s by default.
+   * stays one with `votes: false`. The default timeout is 30 s.
    */
   addServer(
     id: string,
     settings?: OperationSettings & { readonly votes?: boolean },
   ): Promise<MembersAnswer>
-  /** Removes a member. A leader transfers its leadership first. */
+  /** Removes a member. A leader transfers its leadership first. The default timeout is 30 s. */
   removeServer(id: string, settings?: OperationSettings): Promise<MembersAnswer>
-  /** Transfers the leadership to a voter, or to the most up-to-date one if `to` is null. */
+  /**
+   * Transfers the leadership to a voter, or to the most up-to-date one if `to` is null. The default
+   * timeout is 30 s.
+   */
   transferLeadership(to: string | null, settings?: OperationSettings): Promise<MembersAnswer>
   /**
    * Stores a snapshot with all commands that have completed before this call, so that this member

@@ -165,7 +165,7 @@ interface UncheckedServerSettings<Command, Query, Result, Answer> extends Discov
   /**
    * The id of the cluster, identical on all servers. By default it is generated when the cluster is
    * created. Servers of another cluster are rejected, and so is a data directory of another
-   * cluster.
+   * cluster. It cannot be combined with `discover`.
    */
   readonly clusterId?: string | undefined
   /** Timeout of operations that set none themselves. Default: 5000. Infinity: no timeout. */

@@ -67,7 +67,9 @@ export function credentialsOf(
 
 /** A user of a store with access control. */
 export interface Login {
+  /** The user's name. */
   readonly user: string
+  /** The user's password. */
   readonly password: string
 }
 

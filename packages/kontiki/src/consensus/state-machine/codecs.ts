@@ -23,15 +23,21 @@ import {
  * invalid bytes.
  */
 export interface Codec<T> {
+  /** Converts a value to bytes. */
   encode(value: T): Uint8Array
+  /** Converts the bytes of `encode` back to a value. */
   decode(bytes: Uint8Array): T
 }
 
 /** The codecs for a state machine's commands, queries, results and answers. */
 export interface MachineCodecs<Command, Query, Result, Answer> {
+  /** The codec for commands. */
   readonly command: Codec<Command>
+  /** The codec for queries. */
   readonly query: Codec<Query>
+  /** The codec for the results of commands. */
   readonly result: Codec<Result>
+  /** The codec for the answers to queries. */
   readonly answer: Codec<Answer>
 }
 

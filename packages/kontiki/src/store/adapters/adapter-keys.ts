@@ -4,6 +4,7 @@ import type { Keyspace } from '../keys/index.ts'
 
 /** A store, or a keyspace of `store.typed`. Its codec does not matter: adapters store JSON. */
 export interface AdapterStore {
+  /** Returns the keyspace in which the adapter keeps its keys. */
   typed<Other>(prefix: string, values: (value: unknown) => Other): Keyspace<Other>
 }
 
