@@ -6,6 +6,7 @@ import { spawnSync } from 'node:child_process'
 import { cpSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
+import { builtPages } from '../scripts/reference/built-pages.ts'
 import { llmsText } from './contents.ts'
 import { withDrawnDiagrams } from './diagrams.ts'
 import { withSiteLinks } from './links.ts'
@@ -19,9 +20,6 @@ if (!/^[\w./~-]*$/.test(values.base)) {
 }
 const base = `/${values.base}/`.replace(/\/+/g, '/')
 
-/** Old upgrade notes mention every subject, and would displace today's pages in the search. */
-const unsearchedPage = 'docs/operations/early-releases.md'
-
 function run(script: string, ...args: string[]): void {
   const env = { ...process.env, KONTIKI_SITE_BASE: base }
   const { status } = spawnSync(process.execPath, [script, ...args], { env, stdio: 'inherit' })
@@ -30,12 +28,14 @@ function run(script: string, ...args: string[]): void {
 
 /** Writes the pages as HTML and as Markdown. Returns the other files that they link to. */
 async function writeManual(): Promise<string[]> {
-  const linked = pages.map((path) => ({ path, ...withSiteLinks(path, readFileSync(path, 'utf8')) }))
+  const built = builtPages()
+  const linked = pages.map((path) => {
+    return { path, ...withSiteLinks(path, built.get(path) ?? readFileSync(path, 'utf8')) }
+  })
   const sources = linked.flatMap((page) => page.sources)
   rmSync(stagingFolder, { recursive: true, force: true })
   for (const { path, text } of linked) {
-    const frontMatter = path === unsearchedPage ? '---\nsearch: false\n---\n' : ''
-    write(stagingFolder, placeOfPage(path), frontMatter + (await withDrawnDiagrams(path, text)))
+    write(stagingFolder, placeOfPage(path), await withDrawnDiagrams(path, text))
   }
   for (const path of sources.filter(isPicture)) write(stagingFolder, path, readFileSync(path))
   // VitePress first empties the output.

@@ -1,13 +1,13 @@
 /** Reads the manual's two tables of contents, from which the sidebar and `llms.txt` are made. */
 import { readFileSync } from 'node:fs'
 import { posix } from 'node:path'
-import { pages, placeOfPage } from './repository.ts'
+import { generatedPages, pages, placeOfPage } from './repository.ts'
 
 export interface Entry {
   readonly title: string
   /** The path of the page's Markdown in the site. */
   readonly place: string
-  /** The cell beside the link, such as the task that the page helps with. */
+  /** The text beside the link, such as the task that the page helps with. */
   readonly subject: string
 }
 
@@ -22,9 +22,9 @@ function titleOf(linkText: string): string {
   return isName ? text : text.charAt(0).toUpperCase() + text.slice(1)
 }
 
-/** Returns the pages that a row of a table links to. Links to headings are left out. */
+/** Returns the pages that a table's row or a list's item links to, without links to headings. */
 function entriesOf(row: string, folder: string): Entry[] {
-  const subject = row.split('|').find((cell) => cell.trim() !== '' && !cell.includes(']('))
+  const subject = row.split(/\||(?<=\)): /).find((cell) => cell.trim() && !cell.includes(']('))
   return [...row.matchAll(/\[([^\]]+)\]\(([^)#]+)\)/g)].flatMap(([, text = '', address = '']) => {
     const path = posix.join(folder, address)
     if (!pages.includes(path)) return []
@@ -36,7 +36,7 @@ function sectionsOf(path: string): Section[] {
   const [, ...sections] = readFileSync(path, 'utf8').split(/^## /m)
   return sections.map((section) => {
     const [title = '', ...lines] = section.split('\n')
-    const rows = lines.filter((line) => line.startsWith('|'))
+    const rows = lines.filter((line) => /^(\||- )/.test(line))
     return { title, entries: rows.flatMap((row) => entriesOf(row, posix.dirname(path))) }
   })
 }
@@ -48,7 +48,16 @@ function withoutRepeats(sections: readonly Section[], earlier: readonly Section[
   return sections.map(({ title, entries }) => ({ title, entries: entries.filter(isFirst) }))
 }
 
-export const manual: readonly Section[] = withoutRepeats(sectionsOf('docs/README.md'), [])
+/** The committed table of contents cannot link to the generated pages. */
+const generated: Section = {
+  title: 'API',
+  entries: Object.entries(generatedPages).map(([place, title]) => ({ title, place, subject: '' })),
+}
+
+export const manual: readonly Section[] = [
+  ...withoutRepeats(sectionsOf('docs/README.md'), []),
+  generated,
+]
 
 export const internals: readonly Section[] = withoutRepeats(
   sectionsOf('docs/internals/README.md'),

@@ -1,11 +1,11 @@
 /** Turns the links of the Markdown, which are written for GitHub, into links within the site. */
 import { posix } from 'node:path'
-import { isPicture, pages, placeOfPage, trackedFiles } from './repository.ts'
+import { isPicture, pages, placeOfPage, referenceFolder, trackedFiles } from './repository.ts'
 import { placeOfSource } from './sources.ts'
 
 /** Addresses that stand for other parts of the site. The first is that of `npm run page`. */
 const lessonsAddress = 'http://127.0.0.1:5173/'
-const apiHeading = 'docs/reference/api.md#html-reference'
+const apiHeading = `${referenceFolder}/api.md#html-reference`
 
 /** Matches code, which stays as it is, or else the address of a link or a picture. */
 const codeOrAddress =

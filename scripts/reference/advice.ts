@@ -4,7 +4,8 @@
  * several codes, with spaces between them.
  */
 
-const divergence = 'See [the remedies](../operations/troubleshooting.md#states-that-differ).'
+const divergence = `See
+  [the remedies](../operations/troubleshooting.md#members-have-different-data).`
 
 type Advice = Readonly<Record<string, string>>
 
@@ -13,14 +14,14 @@ const overload = `Writes arrive faster than the members can replicate and apply 
 
 const kontikiError: Advice = {
   TIMEOUT: `Usually fewer than a majority of the members are running or reachable: check with
-    [\`kontiki explain\`](../operations/troubleshooting.md). If the cause is an
-    [overload](../operations/troubleshooting.md#overload), the message says so.`,
+    [\`kontiki explain\`](../operations/troubleshooting.md). If the cause is an overload, the
+    message says so.`,
   ABORTED: 'A write that was already sent can still be applied, so look at `outcome`.',
   CLOSED: `This is normal during a shutdown: catch it around watches, locks and \`ready\`.`,
   UNUSABLE: 'SQLite cannot open its file. Use a shorter `dataDir`.',
   DIVERGED: `Two copies of a database differ, so neither is passed on. ${divergence}`,
   OVERLOADED: `Start fewer operations at a time, and repeat this one later. For a watch or a
-    subscription, see [many subscribers](../guide/channels.md#how-many-subscribers-fit).`,
+    subscription, end some, or raise \`service.watchesMax\`.`,
   TOO_LARGE: 'Split the value, or read fewer keys at a time. See the [limits](limits.md).',
   SESSION_EXPIRED: 'The command is not executed again. Read the state to find out if it ran.',
   ANSWER_LOST: 'Do not repeat the command blindly: `outcome` is `unknown` or `applied`.',
@@ -30,14 +31,15 @@ const kontikiError: Advice = {
   NOT_ACTIVE: `Finish the deploy, and start or remove members that are down. See
     [activation](../guide/changing-a-machine.md).`,
   MIGRATION_FAILED: `Let the instance exit, and
-    [roll back](../guide/deploying.md#bad-versions-and-rollbacks) or correct the migration.`,
+    [roll back](../operations/deploying.md#rolling-deploys-and-rollbacks) or correct the
+    migration.`,
   COMMAND_FAILED: 'Correct the state machine, and do not repeat the command.',
   DISK_FULL: 'Reads still work. [Free some space](../operations/troubleshooting.md#a-full-disk).',
   OTHER_VERSION: 'See [upgrading](../operations/upgrades.md).',
   BUNDLED: '',
   WORKER_LOST: `The worker of a job has crashed, or has lost its lease. The attempt counts as
     failed. If the worker was only busy, use a longer \`ttl\`, or do not block the event loop.`,
-  DIRECTORY_COPIED: 'See [the warning](#warnings-of-a-server).',
+  DIRECTORY_COPIED: 'See [the warning](#warnings-of-a-server) with this code.',
   CORRUPT: 'See [damaged files](../operations/data-directories.md#damage-repairs-itself).',
   NO_DRIVER: `The SQLite driver is missing, too old, or too new for Node. Use Node 24.12 or later,
     or run \`npm install better-sqlite3@12\`.`,
@@ -47,10 +49,8 @@ const kontikiError: Advice = {
 
 const storeError: Advice = {
   noSpace: `The store has reached its quota.
-    [Delete keys, or raise the quota](../operations/troubleshooting.md#a-full-store).
-    A queue's [\`add\`](../operations/troubleshooting.md#a-full-store) and a channel's
-    [\`publish\`](../guide/channels.md#how-many-messages-fit)
-    are refused before the store is full.`,
+    [Delete keys, or raise the quota](../operations/troubleshooting.md#a-full-store). A queue's
+    \`add\` and a channel's \`publish\` have lower [limits](limits.md#queues).`,
   compacted: `The store no longer has the history of this revision, for example because a watch
     was too slow, or the cluster was restored. Read the keys again, and open a new watch.
     A channel's subscriber should reload its state, and subscribe again.`,
@@ -62,9 +62,9 @@ const storeError: Advice = {
   keyEmpty: 'A key needs at least one character.',
   malformed: 'A revision, version or limit is not an integer within its bounds.',
   duplicateKey: 'A transaction changes one key twice. Keep only the last change.',
-  'tooManyOperations tooManyKeys': `A transaction exceeds a [limit](limits.md#the-store). Use
-    fewer operations, or smaller prefixes.`,
-  ttlTooLarge: 'The time to live exceeds the [limit](limits.md#the-store).',
+  'tooManyOperations tooManyKeys': `A transaction exceeds a [limit](limits.md#the-store), or its
+    prefixes cover the same keys too often. Use fewer operations, or smaller prefixes.`,
+  ttlTooLarge: 'The time to live is too long. Use a shorter one.',
   notLeader: 'The leader changed during the request. Repeat the request.',
   'keyNotFound leaseExists': `A client of etcd's API wanted to keep the value of a missing key, or
     chose a lease id that is in use.`,
@@ -77,7 +77,7 @@ const storeError: Advice = {
     'A change of users or roles names something that exists already, or does not exist.',
   'rootUserMissing rootRoleMissing invalidAccessChange': `Access control needs the user \`root\`
     with the role \`root\`, and the range of a permission must not be empty.`,
-  accessLimit: 'A [limit of access control](limits.md#access-control) is reached.',
+  accessLimit: 'A [limit of access control](limits.md#the-cluster) is reached.',
 }
 
 const sqlError: Advice = {
@@ -86,12 +86,12 @@ const sqlError: Advice = {
   REFUSED: `The statement could have different effects on different members. The message names the
     part to change.`,
   BAD_INPUT: 'A parameter or an argument has a type or value that SQLite cannot take.',
-  TOO_LARGE: `The statement or its result exceeds a [limit](limits.md#sqlite). Use smaller
-    batches, or \`LIMIT\`.`,
-  TOO_MUCH_WORK: `A [write would run for too long](../guide/sqlite.md#long-writes). Add an index, or
-    split the write. Outside of procedures, you can also raise the call's \`timeoutMs\` and, on all
-    members, \`trialTimeoutMs\` or \`--sql-trial-timeout\`. A query has this code if it
-    [needs too much memory](sqlite.md#memory).`,
+  TOO_LARGE: `The statement or its result exceeds a [limit](limits.md#sqlite). Use smaller batches,
+    or \`LIMIT\`.`,
+  TOO_MUCH_WORK: `A [write would run for too long](../guide/sqlite.md#slow-statements-and-indexes).
+    Add an index, or split the write. Outside of procedures, you can also raise the call's
+    \`timeoutMs\` and, on all members, \`trialTimeoutMs\` or \`--sql-trial-timeout\`. A query has
+    this code if it [needs too much memory](limits.md#sqlite).`,
   TIMEOUT: 'A member has stopped the query at its `timeoutMs`. Add an index, or raise the timeout.',
   CRASHED: 'The statement has crashed the process that ran it, twice. Do not repeat it.',
   CONFLICT: `Another write has changed what the transaction read. The transaction has changed
@@ -114,7 +114,7 @@ const storageError: Advice = {
   IDENTITY_MISMATCH:
     'The directory belongs to another server. Check `dataDir` or `storage`, and `id`.',
   OTHER_MACHINE: `The directory or the storage has the data of
-    [another kind of state machine](../operations/troubleshooting.md#another-state-machine).`,
+    another kind of state machine. The message names the remedy.`,
   FORMAT_UNKNOWN: 'A later release of Kontiki wrote the directory. Start that release.',
   FULL: 'The disk has no space, or the process may open no more files. Make room, and start again.',
   IO: 'The disk has failed. Repair the disk, and start again.',
@@ -170,7 +170,7 @@ export const errorAdvice: Readonly<Record<string, Advice>> = {
   PermanentError: { PERMANENT: 'Correct the cause, and call `retry` for the job.' },
   ReplayChanged: {
     REPLAY_CHANGED: `Start the previous program, or a corrected one.
-      [The data is intact](machines.md#a-changed-replay).`,
+      [The data is intact](../guide/changing-a-machine.md#catch-a-changed-replay).`,
   },
   AddAllError: {
     PARTLY_ADDED: `Correct the \`cause\`, and add the rejected jobs and the rest. Pass an error's
@@ -182,10 +182,10 @@ export const errorAdvice: Readonly<Record<string, Advice>> = {
 
 export const processWarnings: Advice = {
   KONTIKI_IGNORED_OPTION: `A setting has no effect. The warning names it.`,
-  KONTIKI_TASK_INTERRUPTED: `A shutdown or a crash has interrupted the run of a task. See
-    [a job that must finish](../guide/tasks.md#a-job-that-must-finish).`,
-  KONTIKI_TASK_OVERRUN: `The run of a task takes longer than a slot. See
-    [a time limit](../guide/tasks.md#a-time-limit).`,
+  KONTIKI_TASK_INTERRUPTED: `A shutdown or a crash has interrupted the run of a
+    [task](../guide/tasks.md). If the run must finish, raise \`attempts\`.`,
+  KONTIKI_TASK_OVERRUN: `The run of a [task](../guide/tasks.md) takes longer than its interval.
+    Choose a longer interval, or set \`timeLimit\`.`,
   KONTIKI_JOB_FAILED: `An attempt at a job has failed, or the store refuses a worker. Pass
     \`onError\` to \`work\` to receive each such error.`,
   KONTIKI_JOB_RESULT_DROPPED: `A job's handler has returned a value that is not plain JSON, or is
@@ -198,18 +198,17 @@ export const processWarnings: Advice = {
     hangs. Set the worker's \`timeLimit\`, which also turns this warning off.`,
   KONTIKI_ORPHANED_ROWS: `After \`PRAGMA foreign_keys = OFF\`, a statement has left rows without
     their parent. If that was not intended, send \`ON\`, and run \`PRAGMA foreign_key_check\`.`,
-  KONTIKI_OVERLOADED: `${overload} A database also emits this warning if
-    [slow statements time out while they wait](../operations/troubleshooting.md#overload).`,
+  KONTIKI_OVERLOADED: `${overload} A database also emits this warning if slow statements time out
+    while they wait.`,
   KONTIKI_SOCKET_IO: `The Socket.IO adapter could not send or receive a message, so some clients
-    may have missed a broadcast. See [the causes](../guide/adapters.md#socketio-across-instances).`,
+    may have missed a broadcast. Pass \`onError\` to receive each error.`,
   KONTIKI_RATE_LIMIT: `A rate limiter could not refund a skipped request, because the store was
     unavailable. The request may count until its window ends.`,
-  KONTIKI_WATCH_REFUSED: `A server has [too many
-    watches](../guide/channels.md#how-many-subscribers-fit). End some,
-    or raise its \`service.watchesMax\`.`,
+  KONTIKI_WATCH_REFUSED: `A server has [too many watches](limits.md#the-cluster). End some, or raise
+    its \`service.watchesMax\`.`,
   KONTIKI_STATE_CHANGED: `A command has used a
-    [new field](../guide/changing-a-machine.md#new-fields) too early.
-    Check \`context.version\` first.`,
+    [new field](../guide/changing-a-machine.md#new-fields) too early. Check \`context.version\`
+    first.`,
   KONTIKI_MIGRATION_FAILED: `A [migration](../guide/changing-a-machine.md#migrations) of a state
     machine has thrown or is not deterministic, so the new version is not active. Deploy a corrected
     program, or roll back.`,
@@ -240,7 +239,7 @@ export const processWarnings: Advice = {
     statements are slower. Upgrade Kontiki, or use an earlier version of Node.js or
     better-sqlite3.`,
   KONTIKI_TASK_CLOCK: `The last run of a task is dated in the future, so the task waits until that
-    time. Keep the clocks of all instances in sync. See [Clocks](../guide/tasks.md#clocks).`,
+    time. Keep the clocks of all instances in sync.`,
   KONTIKI_RESTRICTED_DEFINITION: `Some statements that use a new view, default or trigger will be
     refused. The message names them. Change the definition, or avoid those statements.`,
   KONTIKI_SQLITE_VERSIONS: `The members have different builds of SQLite. Finish the upgrade, so
@@ -252,10 +251,10 @@ export const serverWarnings: Advice = {
     With \`discover\`, it may also have lost its majority. The text says what is missing.`,
   NO_LEADER: `The server has had no leader for 10 seconds, or for 4 with \`openReplica\`.
     [\`kontiki explain\`](../operations/troubleshooting.md) shows why.`,
-  'DISK_FULL DISK_SPACE': `[The disk is full](../operations/troubleshooting.md#a-full-disk), or
-    has space again.`,
+  'DISK_FULL DISK_SPACE': `[The disk is full](../operations/troubleshooting.md#a-full-disk), or has
+    space again.`,
   DISK_HANGS: `The leader stepped down, because
-    [its disk saves nothing](../operations/troubleshooting.md#a-disk-that-hangs). With
+    [its disk saves nothing](../operations/troubleshooting.md#one-slow-member). With
     \`openReplica\`, a call of the storage has not ended.`,
   DAMAGE: `A file is damaged or missing, and the member
     [repairs it](../operations/data-directories.md#damage-repairs-itself). Check the disk if the
@@ -273,23 +272,22 @@ export const serverWarnings: Advice = {
   'MEMBER_LOST MEMBER_BACK': `Another member has been unreachable for two seconds, or is reachable
     again. A member that has closed gets a minute. Check its process and the network.`,
   WATCH_REFUSED: `This server refuses new watches and subscriptions, because it has
-    [too many](../guide/channels.md#how-many-subscribers-fit). End some, or raise
-    \`service.watchesMax\`.`,
+    [too many](limits.md#the-cluster). End some, or raise \`service.watchesMax\`.`,
   MACHINE_STALLED: `The state machine
-    [does not apply committed entries](../operations/troubleshooting.md#a-leader-that-cannot-serve).
-    Check its disk and its commands.`,
+    [does not apply committed entries](../operations/troubleshooting.md#one-slow-member). Check its
+    disk and its commands.`,
   DIRECTORY_COPIED: `Two instances run on copies of one data directory, or the directory is an
     outdated copy. Start this instance with an empty directory, and keep data directories out of
     images.`,
-  OPEN_FILES: 'The [open file limit](limits.md#open-files) allows fewer clients than configured.',
+  OPEN_FILES: 'The [open file limit](limits.md#the-cluster) allows fewer clients than configured.',
   EVENT_LOOP: `The process was blocked for longer than an election timeout. See
     [the event loop](../guide/processes.md#the-event-loop).`,
   THREAD_POOL: `Writes to the log wait for
     [Node's thread pool](../guide/processes.md#the-thread-pool).`,
   CLOCK_SKEW: `A member's wall-clock time differs from that of the others by more than a second.
-    [Keys expire](../guide/keys.md#keys-that-expire) by the time of the majority. Set the clock.`,
-  STORE_NEARLY_FULL: `The store uses 70 % of its [quota](limits.md#the-store), without the history
-    that it can compact. Delete keys, or raise the quota.`,
+    [Keys expire](../guide/keys.md) by the time of the majority. Set the clock.`,
+  STORE_NEARLY_FULL: `The store uses 70 % of its [quota](limits.md#memory), without the history that
+    it can compact. Delete keys, or raise the quota.`,
   STORE_FULL: `The store rejects puts and new locks until a tenth of its quota is free. Delete keys,
     or raise the quota.`,
   LOW_MEMORY: `The container has [too little memory](limits.md#memory) for the quota. Lower the
@@ -301,28 +299,28 @@ export const serverWarnings: Advice = {
     member gets no copy. The text names the value, the exception, or the disk space that is
     needed.`,
   DIVERGED: `Two members have different states. ${divergence}`,
-  REPLAY_CHANGED: `The log gives [another state or other results](machines.md#a-changed-replay) than
+  REPLAY_CHANGED: `The log gives
+    [another state or other results](../guide/changing-a-machine.md#catch-a-changed-replay) than
     before the restart.`,
   SNAPSHOT_CONCURRENT: `Commands wait while a slow or large snapshot is copied to memory.
-    [Avoid or accept the wait](machines.md#your-own-snapshot).`,
+    [Avoid the wait](../guide/state-machines.md#write-your-own-snapshot-for-a-large-state).`,
   OTHER_MACHINE: `The leader, or with \`openReplica\` any other member, runs
-    [another kind of state machine](../operations/troubleshooting.md#another-state-machine).`,
+    another kind of state machine. The message names the remedy.`,
   OVERLOADED: overload,
   UNUSABLE_MEMBER: 'The name or address of a member cannot be used. Remove that member.',
   MEMBER_MOVED: `A member answers at another address than the recorded one.
-    [Record the new address](../operations/membership.md#moving-a-server).`,
+    [Record the new address](../operations/membership.md#move-a-member-to-another-address).`,
   SECOND_CLUSTER: `Two clusters exist where one was intended: after
-    [discovery](discovery.md#how-a-cluster-is-bootstrapped), or after
-    [\`bootstrap\`](../operations/membership.md#a-cluster-that-one-server-bootstrapped-alone).`,
+    [discovery](../operations/deploying.md#how-a-second-cluster-can-arise), or after
+    [\`bootstrap\`](../operations/membership.md).`,
   JOIN_TOKEN: `A new server has no [join token](../operations/membership.md#join-tokens), or a wrong
     one.`,
   'DATA_LOST DATA_OLD OTHER_INCARNATION OTHER_COPY': `The members
-    [refuse a server](../operations/troubleshooting.md#refused-servers) whose data directory was
-    emptied,
-    replaced or copied.`,
+    [refuse a server](../operations/troubleshooting.md#an-instance-is-not-ready-or-cannot-join)
+    whose data directory was emptied, replaced or copied.`,
   'NAME_TAKEN OTHER_CLUSTER NOT_MEMBER OTHER_VERSION': `The members
-    [refuse a server](../operations/troubleshooting.md#refused-servers) for its name, cluster or
-    release.`,
+    [refuse a server](../operations/troubleshooting.md#an-instance-is-not-ready-or-cannot-join) for
+    its name, cluster or release.`,
   'SEND_FAILED INVALID_MESSAGE': `The [transport](../guide/raft.md#your-transport) of
     \`openReplica\` has failed to send a message, or has delivered data that is no message.`,
 }

@@ -1,6 +1,5 @@
-/** Generates docs/reference/api.md from the exports of the package and their doc comments. */
+/** Generates the page api.md from the exports of the package and their doc comments. */
 import ts from 'typescript'
-import { meaningOf } from './explained.ts'
 import { anchor, code, page, table, withFirst } from './markdown.ts'
 import { isListed } from './sections.ts'
 import {
@@ -46,14 +45,13 @@ const usualFunctions = [
 
 /** Programs do not call the methods of these types. A guide describes each type instead. */
 const guides: Readonly<Record<string, string>> = {
-  KeyvKontiki: 'adapters.md#caches-with-keyv',
+  KeyvKontiki: 'adapters.md',
   ReplicaStorage: 'raft.md#your-storage',
   ReplicaTransport: 'raft.md#your-transport',
 }
 
-function rowOf(section: string, name: string, symbol: ts.Symbol): string[] {
-  const meaning = meaningOf(section, name, descriptionOf(symbol)[0] ?? '')
-  return [memberText(symbol, 'api.md', name), meaning]
+function rowOf(name: string, symbol: ts.Symbol): string[] {
+  return [memberText(symbol, 'api.md', name), descriptionOf(symbol)[0] ?? '']
 }
 
 /** Describes each member in the first section that has it. Later sections refer to that one. */
@@ -73,9 +71,7 @@ function describe(one: Export, homes: Map<unknown, string>): string[] {
   })
   const inherited = shared.length > 0 ? `Has the members of ${shared.join(', and of ')}.` : ''
   const guide = guides[one.name] && `See [the guide](../guide/${guides[one.name]}).`
-  const listed = guide
-    ? []
-    : own.map((it) => ({ name: it.name, row: rowOf(one.name, it.name, it) }))
+  const listed = guide ? [] : own.map((it) => ({ name: it.name, row: rowOf(it.name, it) }))
   const rows: string[][] = []
   const repeats = new Map<string, string[]>()
   for (const { name, row } of listed) {
@@ -108,8 +104,8 @@ function hasSection({ name, symbol }: Export): boolean {
 }
 
 /** Lists the shortest signature first, because it is the usual one. */
-function describeFunction({ name, entry, symbol }: Export): string[] {
-  const [signatures = '', meaning = ''] = rowOf(entry, name, symbol)
+function describeFunction({ name, symbol }: Export): string[] {
+  const [signatures = '', meaning = ''] = rowOf(name, symbol)
   const overloads = signatures.split('<br>').sort((a, b) => a.length - b.length)
   return [`### ${name}`, meaning, overloads.map((one) => `- ${one}`).join('\n')]
 }
@@ -127,7 +123,7 @@ function describeEntry(entry: string, homes: Map<unknown, string>): string[] {
   const ordered = withFirst(usualFunctions, values)
   const rows = ordered
     .filter((one) => !hasSection(one))
-    .map(({ name, symbol }) => rowOf(entry, name, symbol))
+    .map(({ name, symbol }) => rowOf(name, symbol))
   const functions = ordered.filter(hasSection).flatMap(describeFunction)
   const needsHeading = functions.length > 0 && rows.length > 0
   return [

@@ -1,6 +1,7 @@
 /** Finds the calls that take a type of settings, and names them as a program writes them. */
 import ts from 'typescript'
 import {
+  descriptionOf,
   type Export,
   exported,
   isMethod,
@@ -35,12 +36,17 @@ function takes(call: ts.Symbol, type: string): boolean {
   return signaturesOf(call).some((signature) => parameterTypesOf(signature).includes(type))
 }
 
-function callsOfExport(one: Export, type: string): string[] {
-  if (isMethod(one.symbol)) return takes(one.symbol, type) ? [one.name] : []
+interface Call {
+  readonly name: string
+  readonly symbol: ts.Symbol
+}
+
+function callsOfExport(one: Export, type: string): Call[] {
+  if (isMethod(one.symbol)) return takes(one.symbol, type) ? [one] : []
   const variable = variables[one.name] ?? one.name.replace(/^./, (first) => first.toLowerCase())
   return propertiesOf(typeOf(one))
     .filter((member) => isMethod(member) && takes(member, type))
-    .map(({ name }) => `${variable}.${name}`)
+    .map((symbol) => ({ name: `${variable}.${symbol.name}`, symbol }))
 }
 
 function constructorsOf(type: string): string[] {
@@ -60,7 +66,7 @@ export function compareCalls(a: string, b: string): number {
 }
 
 function findCalls(type: string): string[] {
-  const calls = new Set(exported.flatMap((one) => callsOfExport(one, type)))
+  const calls = new Set(exported.flatMap((one) => callsOfExport(one, type).map(({ name }) => name)))
   // Where a function or a method takes the type, programs do not call the constructor.
   return calls.size > 0 ? [...calls].sort(compareCalls) : constructorsOf(type)
 }
@@ -72,4 +78,16 @@ export function callsOf(type: string): readonly string[] {
   const calls = found.get(type) ?? findCalls(type)
   found.set(type, calls)
   return calls
+}
+
+/** Returns the sentences on timeouts from the doc comment of each call that takes this type. */
+export function timeoutNotesOf(type: string): Map<string, string> {
+  const calls = exported.flatMap((one) => callsOfExport(one, type))
+  const notes = new Map<string, string>()
+  for (const { name, symbol } of calls.sort((a, b) => compareCalls(a.name, b.name))) {
+    const sentences = descriptionOf(symbol).flatMap((text) => text.split(/(?<=\.) (?=[A-Z`])/))
+    const note = sentences.filter((text) => /\b(timeout|times out|without limit)\b/i.test(text))
+    if (note.length > 0) notes.set(name, note.join(' '))
+  }
+  return notes
 }

@@ -6,7 +6,7 @@ import assert from 'node:assert/strict'
 import type ts from 'typescript'
 import { errorAdvice, processWarnings, serverWarnings } from './advice.ts'
 import { sourceTextOf } from './files.ts'
-import { code, oneLine, page, table, withFirst } from './markdown.ts'
+import { code, oneLine, page, table, updateNote, withFirst } from './markdown.ts'
 import {
   checker,
   descriptionOf,
@@ -25,8 +25,8 @@ const aboutProcessWarnings = `These mistakes do not stop a program. Each causes 
 [process warning](https://nodejs.org/api/process.html#event-warning), which Node prints to
 standard error.`
 
-const aboutServerWarnings = `A server emits [the event \`warning\`](api.md#serverevents).
-[Monitoring](../operations/monitoring.md#warnings) shows how to log these warnings.`
+const aboutServerWarnings = `A server emits these as its event \`warning\`.
+[Monitoring](../operations/monitoring.md#warnings) shows how to log them.`
 
 /** The classes that most programs meet come first. The others follow by name. */
 const first = ['KontikiError', 'StoreError', 'SqlError']
@@ -118,6 +118,7 @@ function usualTable(): string {
 export function errorsPage(): string {
   const classes = withFirst(first, exported.filter(isError))
   return page('Errors and warnings', [
+    updateNote,
     opening,
     '## Usual codes',
     usualTable(),

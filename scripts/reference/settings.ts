@@ -7,9 +7,8 @@ import {
   serviceOptions,
   snapshotOptions,
 } from '../../packages/kontiki/src/consensus/replica/index.ts'
-import { callsOf, compareCalls } from './calls.ts'
-import { meaningOf, shortened } from './explained.ts'
-import { anchor, code, page, table, withFirst } from './markdown.ts'
+import { callsOf, compareCalls, timeoutNotesOf } from './calls.ts'
+import { anchor, code, page, table, updateNote, withFirst } from './markdown.ts'
 import {
   generalHeadings,
   headingOf,
@@ -28,9 +27,8 @@ Calls without settings of their own are listed under
 
 A setting whose name ends in \`Ms\` takes milliseconds, and one with \`Bytes\` in its name takes
 bytes. The settings of servers and clients also accept [strings](command-line.md#accepted-forms)
-such as \`'5s'\` and \`'64 MiB'\`. A setting that is \`undefined\` counts as omitted. A function
-that opens a server or a client throws an \`OptionError\` for an unknown setting, and so do
-the calls of a queue. Other calls ignore an unknown setting, with a warning.`
+such as \`'5s'\` and \`'64 MiB'\`. A setting that is \`undefined\` counts as omitted, and an
+unknown setting causes an \`OptionError\`.`
 
 /** Most programs need only these settings of `openStore`, so they have a list of their own. */
 const usualSettings = ['dataDir', 'discover', 'secret', 'listen', 'machines', 'size', 'timeoutMs']
@@ -48,6 +46,10 @@ const groups: Readonly<Record<string, object>> = {
 const usualRaftOptions =
   /^(election|adaptive|campaigns|heartbeat|diskStall|lease|offer|command|uncommitted|reads|held)/
 
+/** Few programs have a reason to change these options, so the page only names them. */
+const rareOptions =
+  /^(backoff|closeTimeout|inFlightMin|keepAlive|sequenceSpan|repeats|response|quer(y|ies)Bytes)/
+
 function settingsOf(section: string): ts.Symbol[] {
   const types = settingsTypes.filter((one) => sectionOf(one.name) === section)
   const all = types.flatMap((one) => propertiesOf(typeOf(one)))
@@ -60,19 +62,9 @@ function settingsOf(section: string): ts.Symbol[] {
 /** Settings for which an overload of the function accepts more than their declared type. */
 const widerTypes: Readonly<Record<string, string>> = { 'openStore.thread': '`boolean | URL`' }
 
-function linkTo(section: string): string {
-  return `[${headingOf(section)}](#${anchor(headingOf(section))})`
-}
-
-const repeatedLengthMax = 160
-
-/** A long description stands only in its `home`. Other sections have its start, and a link. */
-function itemOf(section: string, setting: ts.Symbol, home = section): string {
+function itemOf(section: string, setting: ts.Symbol): string {
   const { name } = setting
-  const comment = descriptionOf(setting).join(' ')
-  const whole = meaningOf(home, name, comment)
-  const isLongRepeat = home !== section && whole === comment && comment.length > repeatedLengthMax
-  const text = isLongRepeat ? `${shortened(comment)} See ${linkTo(home)}.` : whole
+  const text = descriptionOf(setting).join(' ')
   if (name in groups) return `- ${code(name)}: ${text} See [Tuning](#${name}).`
   const type = widerTypes[`${section}.${name}`] ?? typeText(setting, 'settings.md')
   return `- ${code(name)} (${type}): ${text}`
@@ -83,22 +75,33 @@ function keyOf(setting: ts.Symbol): string {
   return [setting.name, ...descriptionOf(setting)].join(' ')
 }
 
-/** Describes each setting in the first section that has it. Later sections only name it. */
-function describeFunction(section: string, homes: Map<unknown, string>): string[] {
+/** The section that describes each setting, by the setting's key. */
+type Homes = ReadonlyMap<string, string>
+
+/** Gives each setting to the first of these sections that has it. */
+function homesOf(sections: readonly string[]): Homes {
+  const pairs = sections.flatMap((one) => settingsOf(one).map((it) => [keyOf(it), one] as const))
+  return new Map(pairs.reverse())
+}
+
+/** Describes the settings whose home is this section, and links to the others. */
+function describeSettings(section: string, homes: Homes): string[] {
   const own: ts.Symbol[] = []
-  const shared = new Map<string, string[]>()
+  const links: string[] = []
   for (const setting of settingsOf(section)) {
-    const key = keyOf(setting)
-    const home = homes.get(key) ?? section
-    homes.set(key, home)
+    const home = homes.get(keyOf(setting)) ?? section
     if (home === section) own.push(setting)
-    else shared.set(home, [...(shared.get(home) ?? []), setting.name])
+    else links.push(`[${code(setting.name)}](#${anchor(headingOf(home))})`)
   }
-  const inherited = [...shared].map(([home, names]) => {
-    const list = names.map(code).join(', ')
-    return `${code(section)} also has these settings of ${linkTo(home)}: ${list}.`
-  })
-  return [`## ${section}`, ...listsOf(section, own), ...inherited]
+  const label = own.length > 0 ? 'Also' : 'Settings'
+  return [...listsOf(section, own), links.length > 0 ? `${label}: ${links.join(', ')}.` : '']
+}
+
+/** Returns the sections of the functions that open or define something. */
+function describeFunctions(): string[] {
+  const sections = Object.keys(sectionsOfFunctions)
+  const homes = homesOf(sections)
+  return sections.flatMap((section) => [`## ${section}`, ...describeSettings(section, homes)])
 }
 
 function listsOf(section: string, settings: readonly ts.Symbol[]): string[] {
@@ -113,67 +116,91 @@ function listsOf(section: string, settings: readonly ts.Symbol[]): string[] {
   ]
 }
 
-/** Pages link to these types by name, so each has a heading below that of its calls. */
-const typesWithHeadings = ['KeyvSettings', 'SessionSettings', 'SocketIoSettings']
+/** Many calls share one `timeoutMs`, whose comment cannot name those with another default. */
+function timeoutsOf(type: string, homes: Homes): string[] {
+  const timeout = settingsOf(type).find(({ name }) => name === 'timeoutMs')
+  if (timeout === undefined || homes.get(keyOf(timeout)) !== 'OperationSettings') return []
+  const notes = [...timeoutNotesOf(type)]
+  if (notes.length === 0) return []
+  if (callsOf(type).length === 1) return notes.map(([, note]) => note)
+  const items = notes.map(([call, note]) => `- ${code(call)}: ${note}`)
+  return ['The timeout differs for these calls:', items.join('\n')]
+}
 
-/** Lists all settings of a call, including those that its type inherits. */
-function describeCall(type: string, homes: Map<unknown, string>): string[] {
-  const items = settingsOf(type).map((one) => itemOf(type, one, homes.get(keyOf(one))))
+function describeCall(type: string, homes: Homes): string[] {
   const calls =
     type in generalHeadings ? ` These calls take it: ${callsOf(type).map(code).join(', ')}.` : ''
   return [
     `## ${headingOf(type)}`,
-    typesWithHeadings.includes(type) ? `### ${type}` : `The type is ${code(type)}.${calls}`,
-    items.join('\n'),
+    `Type: ${code(type)}.${calls}`,
+    ...describeSettings(type, homes),
+    ...timeoutsOf(type, homes),
   ]
 }
 
 /** Returns the sections of all calls that open no server and no client. */
 function describeCalls(): string[] {
   const types = settingsTypes.map(({ name }) => name).filter((name) => sectionOf(name) === name)
-  // The smallest type that has a setting is the most general one, and describes it in full.
-  const homes = new Map<unknown, string>()
-  for (const type of types.toSorted((a, b) => settingsOf(b).length - settingsOf(a).length)) {
-    for (const setting of settingsOf(type)) homes.set(keyOf(setting), type)
-  }
+  const general = Object.keys(generalHeadings)
   const specific = types
-    .filter((type) => !(type in generalHeadings))
+    .filter((type) => !general.includes(type))
     .sort((a, b) => compareCalls(headingOf(a), headingOf(b)))
-  return [...Object.keys(generalHeadings), ...specific].flatMap((one) => describeCall(one, homes))
-}
-
-/** For options without a doc comment of their own. */
-const otherMeanings: Readonly<Record<string, string>> = {
-  electionTimeoutMaxMs: 'See `electionTimeoutMinMs`.',
-  sessions: 'The [limits of sessions](../internals/sessions.md#limits).',
+  // The smallest type that has a setting is the most general one.
+  const bySize = (a: string, b: string) => settingsOf(a).length - settingsOf(b).length
+  const homes = homesOf([...general.toSorted(bySize), ...specific.toSorted(bySize)])
+  return [...general, ...specific].flatMap((type) => describeCall(type, homes))
 }
 
 function shownDefault(name: string, value: unknown): string {
-  if (typeof value === 'object' && value !== null) return ''
   if (typeof value !== 'number') return value === undefined ? '' : String(value)
   if (value === Number.MAX_SAFE_INTEGER) return 'none'
   if (name.includes('Bytes') && value % 2 ** 20 === 0) return `${value / 2 ** 20} MiB`
   return value.toLocaleString('en')
 }
 
-function describeGroup([name, defaults]: [string, object]): string[] {
-  const setting = settingsOf('openStore').find((one) => one.name === name) as ts.Symbol
-  const rows = propertiesOf(checker.getTypeOfSymbol(setting))
-    .filter((option) => name !== 'raft' || usualRaftOptions.test(option.name))
-    .map((option) => {
-      const usual = shownDefault(option.name, defaults[option.name as keyof object])
-      const [text = otherMeanings[option.name] ?? ''] = descriptionOf(option)
-      const meaning = usual === '' ? text : text.replace(/ Default: .*?(\.$|\.(?= ))/, '')
-      return [code(option.name), usual, meaningOf(name, option.name, meaning)]
+interface GroupOption {
+  readonly symbol: ts.Symbol
+  /** The name, after that of the object which contains the option. */
+  readonly path: string
+  readonly usual: unknown
+}
+
+/** Returns the options of a group. An option that is an object is replaced by its own options. */
+function optionsOf(group: ts.Symbol, defaults: object, prefix = ''): GroupOption[] {
+  return propertiesOf(checker.getTypeOfSymbol(group))
+    .filter(({ name }) => group.name !== 'raft' || usualRaftOptions.test(name))
+    .flatMap((symbol) => {
+      const usual: unknown = defaults[symbol.name as keyof object]
+      const path = prefix + symbol.name
+      if (typeof usual === 'object' && usual !== null) return optionsOf(symbol, usual, `${path}.`)
+      return [{ symbol, path, usual }]
     })
-  return [`### ${name}`, table(['option', 'default', 'meaning'], rows)]
+}
+
+function rowOf({ symbol, path, usual }: GroupOption): string[] {
+  const shown = shownDefault(path, usual)
+  const [text = ''] = descriptionOf(symbol)
+  return [code(path), shown, shown === '' ? text : text.replace(/ Default: .*?(\.$|\.(?= ))/, '')]
+}
+
+function describeGroup([name, defaults]: [string, object]): string[] {
+  const group = settingsOf('openStore').find((one) => one.name === name) as ts.Symbol
+  const options = optionsOf(group, defaults)
+  const rare = options.filter(({ symbol }) => rareOptions.test(symbol.name))
+  const rows = options.filter((option) => !rare.includes(option)).map(rowOf)
+  const names = rare.map(({ path }) => code(path)).join(', ')
+  return [
+    `### ${name}`,
+    table(['option', 'default', 'meaning'], rows),
+    names && `Your editor describes the rarer options: ${names}.`,
+  ]
 }
 
 export function settingsPage(): string {
-  const homes = new Map<unknown, string>()
   return page('Settings', [
+    updateNote,
     opening,
-    ...Object.keys(sectionsOfFunctions).flatMap((section) => describeFunction(section, homes)),
+    ...describeFunctions(),
     ...describeCalls(),
     '## Tuning',
     'Most programs need none of these options. Each table is the content of one setting of a ' +

@@ -22,6 +22,8 @@ function targetsOf(nodes: readonly ts.Node[], page: string): Map<string, string>
     const place = placeOf(type)
     if (place === null) continue
     linkedTypes.add(type)
+    // settings.md is committed, and the pages with the types are not.
+    if (page === 'settings.md' && /^(api|types)\.md/.test(place)) continue
     targets.set(type.name, place.replace(`${page}#`, '#'))
   }
   return targets

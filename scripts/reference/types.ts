@@ -1,7 +1,6 @@
-/** Generates docs/reference/types.md: the types of results, arguments, events and the status. */
+/** Generates the page types.md: the types of results, arguments, events and the status. */
 import ts from 'typescript'
 import { apiPage } from './api.ts'
-import { meaningOf } from './explained.ts'
 import { anchor, code, page, table } from './markdown.ts'
 import { placeOf } from './sections.ts'
 import { settingsPage } from './settings.ts'
@@ -27,14 +26,14 @@ You can import a type if its section names an entry, as in
 \`import type { ServerStatus } from 'kontiki'\`. The names of the other types can change.`
 
 /** Returns a row for each field. An inner object with comments gets rows for its own fields. */
-function rowsOf(section: string, type: ts.Type, prefix = ''): string[][] {
+function rowsOf(type: ts.Type, prefix = ''): string[][] {
   const fields = propertiesOf(type).filter(({ name }) => !name.startsWith('__@'))
   return fields.flatMap((field) => {
     const name = code(prefix + field.name + optionalMark(field))
-    const meaning = meaningOf(section, prefix + field.name, descriptionOf(field).join(' '))
+    const meaning = descriptionOf(field).join(' ')
     const node = isMethod(field) ? undefined : typeNodeOf(field)
     if (node && ts.isTypeLiteralNode(node) && node.getText().includes('/**')) {
-      const inner = rowsOf(section, checker.getTypeFromTypeNode(node), `${prefix}${field.name}.`)
+      const inner = rowsOf(checker.getTypeFromTypeNode(node), `${prefix}${field.name}.`)
       return [[name, code('object'), meaning], ...inner]
     }
     return [[name, typeText(field, thisPage), meaning]]
@@ -64,7 +63,7 @@ function describe(type: ts.Symbol, name: string): string[] {
   const body =
     ts.isTypeAliasDeclaration(declaration) && !ts.isTypeLiteralNode(declaration.type)
       ? describeAlias(declaration, head)
-      : [table(['field', 'type', 'meaning'], rowsOf(name, checker.getDeclaredTypeOfSymbol(type)))]
+      : [table(['field', 'type', 'meaning'], rowsOf(checker.getDeclaredTypeOfSymbol(type)))]
   return [`## ${name}`, [...descriptionOf(type), origin].join(' ').trim(), ...body]
 }
 

@@ -30,10 +30,9 @@ function adaptMarkdown(markdown: MarkdownRenderer): void {
 function boostDocument(id: string, _term: string, fields?: { titles?: string[] }): number {
   // This list of fields contains most words, and answers few questions.
   if (id.includes('/reference/types.')) return 0.2
-  const isCourse = /\/course\/|dissertation-map\.html#(from|chapter|the-client)/.test(id)
-  const isManual = /\/docs\/(?!decisions|internals)/.test(id)
+  const isForUsers = /\/course\/|\/docs\/(?!internals)/.test(id)
   const isTop = fields?.titles?.length === 0
-  return (isManual || isCourse ? 1 : 0.4) * (isTop ? 1.5 : 1)
+  return (isForUsers ? 1 : 0.4) * (isTop ? 1.5 : 1)
 }
 
 /**

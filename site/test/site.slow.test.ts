@@ -4,7 +4,7 @@ import type { PreviewServer } from 'vite'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { steps } from '../../packages/page/src/lessons/first-lesson.ts'
 import { type Browser, type Page, startBrowser } from '../../packages/page/test/browser/browser.ts'
-import { pages, placeOfPage } from '../repository.ts'
+import { pages, placeOfPage, trackedPages } from '../repository.ts'
 import { serveSite } from '../server.ts'
 
 let server: PreviewServer
@@ -79,7 +79,6 @@ test.for([
     `[...document.querySelectorAll('a.result')].map((link) => link.href)`,
   )
   expect(results.slice(0, 5).join()).toContain(answer)
-  expect(results.join()).not.toContain('early-releases')
 })
 
 test('the sidebar leads to the dissertation map, whose tables fit a laptop', async () => {
@@ -110,7 +109,7 @@ test('the sidebar leads to a guide with a diagram, which follows the theme', asy
 
 test.for(['light', 'dark'])('a phone shows each diagram, in the %s theme', async (colorScheme) => {
   const page = await open('', { colorScheme, viewport: { width: 390, height: 844 } })
-  const withDiagrams = pages.flatMap((path) => {
+  const withDiagrams = trackedPages.flatMap((path) => {
     const count = readFileSync(path, 'utf8').match(/^ *```mermaid/gm)?.length
     return count === undefined ? [] : { path, count }
   })
@@ -164,9 +163,7 @@ test('no link is dead, and links lead to each page', async ({ annotate }) => {
   await annotate(`${addresses.length} addresses`)
   expect(faults).toEqual([])
   const reached = new Set(addresses.map((address) => address.replace(/\/$/, '/index.html')))
-  // A pointer stays only because a released program prints its path.
-  const isPointer = (path: string) => readFileSync(path, 'utf8').includes('This page has moved: ')
-  const lost = pages.filter((path) => !reached.has(site + htmlOf(path)) && !isPointer(path))
+  const lost = pages.filter((path) => !reached.has(site + htmlOf(path)))
   expect(lost).toEqual([])
   expect(addresses).toContain(`${site}docs/guide/keys.md`)
 })

@@ -192,6 +192,8 @@ test('the manual has each page that a message names, and lacks those for contrib
   expect(named).toContain('docs/guide/serve.md')
   expect(named.filter((path) => !files.includes(path))).toEqual([])
   expect(files).not.toContain('CONTRIBUTING.md')
+  expect(textOf('kontiki', 'docs/reference/api.md')).toContain('### openStore')
+  expect(textOf('kontiki', 'docs/reference/types.md')).toContain('## ServerStatus')
 })
 
 test('every relative link and picture of the installed documents leads to a file', () => {
@@ -297,6 +299,14 @@ describe('the examples, copied beside the installed tarball,', () => {
     const ended = await new Program([process.execPath, 'app.mjs'], { cwd }).end(170_000)
     expect(ended).toMatchObject({ status: 0, stderr: '' })
     expect(ended.stdout).toContain('balance: 70')
+  })
+
+  test('include the README’s database', async () => {
+    const example = blocksOf(readText('README.md')).find(({ code }) => code.includes('/sqlite'))
+    const cwd = mkdtempSync(join(folder, 'user/guests-'))
+    writeFileSync(join(cwd, 'app.mjs'), example?.code ?? '')
+    const ended = await new Program([process.execPath, 'app.mjs'], { cwd }).end(170_000)
+    expect(ended).toMatchObject({ status: 0, stdout: expect.stringContaining('Ada'), stderr: '' })
   })
 
   test.each(printed.map(([, file, stdout]) => [file, stdout]))(

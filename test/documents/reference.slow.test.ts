@@ -1,15 +1,18 @@
 /**
  * The references of the API, the types, the settings and the errors are generated from the sources
- * and their doc comments. `UPDATE=1` rewrites them.
+ * and their doc comments. `UPDATE=1` rewrites the last two, which are committed.
  */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { apiPage } from '../../scripts/reference/api.ts'
+import { builtPages } from '../../scripts/reference/built-pages.ts'
 import { errorsPage } from '../../scripts/reference/errors.ts'
 import { settingsPage } from '../../scripts/reference/settings.ts'
-import { typesPage } from '../../scripts/reference/types.ts'
-import { readText, root } from '../tidy/tree.ts'
+import { linkViolations } from '../tidy/documents.ts'
+import { exists, readText, root } from '../tidy/tree.ts'
+
+const built = builtPages()
+const read = (path: string) => built.get(path) ?? readText(path)
 
 /** Expects that a committed page has this text. With `UPDATE=1`, it writes the page first. */
 function expectCurrent(path: string, text: string): void {
@@ -17,17 +20,14 @@ function expectCurrent(path: string, text: string): void {
   expect(readText(path), 'UPDATE=1 rewrites the file').toBe(text)
 }
 
-test('the reference of the API is up to date', () => {
-  expectCurrent('docs/reference/api.md', apiPage())
-})
-
-test('the reference of the types is up to date', () => {
-  expectCurrent('docs/reference/types.md', typesPage())
+test.each([...built])('%s has no dead link', (path, text) => {
+  expect(linkViolations({ path, text }, read, (one) => built.has(one) || exists(one))).toEqual([])
 })
 
 test('links lead from a call to the fields of its result, and to their types', () => {
-  expect(apiPage()).toContain('[`status(): ServerStatus`](types.md#serverstatus)')
-  const types = readText('docs/reference/types.md')
+  const api = read('docs/reference/api.md')
+  expect(api).toContain('[`status(): ServerStatus`](types.md#serverstatus)')
+  const types = read('docs/reference/types.md')
   expect(types).toContain('| `missingMembers?` | [`ServerId[]`](#serverid) |')
   expect(types).toContain('| `repairs.count` | `number` |')
   expect(types).toContain('type ServerId = string')
@@ -38,7 +38,7 @@ test('the reference of the settings is up to date', () => {
 })
 
 test.each(['api', 'types', 'settings'])('each field in %s.md has a meaning', (name) => {
-  const lines = readText(`docs/reference/${name}.md`).split('\n')
+  const lines = read(`docs/reference/${name}.md`).split('\n')
   const empty = lines.filter((line) => /\| *\|$|^- `.*: *$/.test(line))
   // A table in which no field has a meaning lacks the whole column.
   const headings = lines.filter((_, i) => lines[i + 1]?.startsWith('|---'))
@@ -57,7 +57,7 @@ test('a call leads to its settings, including the inherited ones', () => {
   const sections = readText('docs/reference/settings.md').split('\n## ')
   const settingsOf = (call: string) => {
     const section = sections.find((one) => one.split('\n')[0]?.split(', ').includes(call))
-    return section?.match(/(?<=^- `)\w+/gm)
+    return section?.match(/(?<=^- `|\[`)\w+/gm)
   }
   expect(settingsOf('store.put')).toEqual(expect.arrayContaining(['ttl', 'session', 'timeoutMs']))
   expect(settingsOf('store.lock')).toEqual(expect.arrayContaining(['ttl', 'wait', 'signal']))
@@ -65,6 +65,14 @@ test('a call leads to its settings, including the inherited ones', () => {
   expect(settingsOf('admin.addServer')).toEqual(expect.arrayContaining(['votes', 'force']))
   expect(sections.find((one) => one.startsWith('Reads'))).toContain('`store.get`')
   expect(sections.find((one) => one.startsWith('openServer'))).toContain('`dataDir`')
+})
+
+test('a call with another default timeout says so', () => {
+  const page = readText('docs/reference/settings.md')
+  expect(page).toMatch(/^- `store.ready`: .*without limit/m)
+  expect(page).toMatch(/^- `replica.ready`: .*without limit/m)
+  expect(page).toMatch(/^- `replica.addServer`: .*30 s/m)
+  expect(page.split('\n## ').find((one) => one.startsWith('db.import'))).toContain('no timeout')
 })
 
 test('the reference of the errors and warnings is up to date', () => {

@@ -21,7 +21,9 @@ test('a publication has the tracked and the built files, but none that an exampl
   const { name, version, files, scripts } = JSON.parse(readText('package.json'))
   const used = { pack: 'node pack.mjs', 'release:publish': scripts['release:publish'] }
   write('package.json', JSON.stringify({ name, version, files, private: true, scripts: used }))
-  write('pack.mjs', withoutTypes(readText('scripts/pack.ts')))
+  const script = withoutTypes(readText('scripts/pack.ts'))
+  write('pack.mjs', script.replace('./reference/built-pages.ts', './built-pages.mjs'))
+  write('built-pages.mjs', "export const builtPages = () => [['examples/api.md', '# API']]")
   for (const path of ['LICENSE', 'examples/lock.mjs']) write(path)
   run('git', 'init')
   run('git', 'add', '.')
@@ -30,8 +32,8 @@ test('a publication has the tracked and the built files, but none that an exampl
 
   expect(run('npm', 'run', 'release:publish', '--', '--dry-run')).toContain(`+ kontiki@${version}`)
   const packed = run('tar', '-tzf', `kontiki-${version}.tgz`).match(/(?<=^package\/).+/gm)
-  const expected = ['LICENSE', 'bin/dist/kontiki.js', 'examples/lock.mjs', 'package.json']
-  expect(packed?.sort()).toEqual(expected)
+  const examples = ['examples/api.md', 'examples/lock.mjs']
+  expect(packed?.sort()).toEqual(['LICENSE', 'bin/dist/kontiki.js', ...examples, 'package.json'])
 
   const underYarn = run('env', 'npm_execpath=yarn.js', process.execPath, 'pack.mjs', '--dry-run')
   expect(underYarn).toContain(`kontiki-${version}.tgz`)
