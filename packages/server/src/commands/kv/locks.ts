@@ -147,7 +147,8 @@ export function lockCommand(): Command {
   return lockingCommand(
     'lock',
     'Waits for a lock, and holds it while a command runs, or until it is interrupted. The exit ' +
-      'status is that of the command, which finds the fencing token in KONTIKI_FENCING_TOKEN.',
+      'status is that of the command, which finds the fencing token in KONTIKI_FENCING_TOKEN. ' +
+      'If the lock is lost, the command gets SIGTERM, and the exit status is 1.',
   )
     .addOption(
       new Option('--timeout <time>', 'how long to wait for the lock (default: without limit)') //
