@@ -24,6 +24,7 @@ export {
 } from './encoding.ts'
 export { expiryFeature } from './expiries.ts'
 export { asksForTimestamp } from './expiry-clock.ts'
+export { initialStoreFeatures } from './features.ts'
 export {
   candidateSuffix,
   channelsPrefix,
@@ -84,7 +85,7 @@ export { decodeStoreResult, encodeInSteps, encodeStoreResult } from './result-en
 export { withArrays } from './results.ts'
 export { readStoreSnapshot, type SnapshotHeader, writeStoreSnapshot } from './snapshot.ts'
 export { revisionIn, storeHeaderIn, withRevision, withStoreHeader } from './snapshot-header.ts'
-export { initialStoreFeatures, StoreMachine, type StoreSizes } from './store-machine.ts'
+export { StoreMachine, type StoreSizes } from './store-machine.ts'
 export { hasTimestampPrefix, needsTimestamp } from './timestamps.ts'
 export {
   decodeTransactionResults,

@@ -8,8 +8,11 @@
  *
  * Commands and queries run in steps. The changes of a command are pending until its last change is
  * made, and then they are published at once. A query reads the revision at which it began.
+ *
+ * This file decodes requests, checks them, and passes them on. key-operations.ts changes the keys,
+ * and store-state.ts holds the data.
  */
-import { concatBytes, latin1Decode, noBytes } from '../../base/bytes.ts'
+import { concatBytes, noBytes } from '../../base/bytes.ts'
 import { defineLimit } from '../../base/limits.ts'
 import { finish, Pace, type Steps, workOfBytes } from '../../base/steps.ts'
 import type { LogIndex, Milliseconds, Term } from '../../consensus/raft/index.ts'
@@ -31,26 +34,29 @@ import {
 } from './access.ts'
 import { hasPrincipal, splitPrincipal } from './access-encoding.ts'
 import { Bookmarks, ChangesQuery } from './changes-query.ts'
-import { addToCounter, encodeCounter, refundsFeature } from './counters.ts'
+import { refundsFeature } from './counters.ts'
 import { describeCommand } from './describe.ts'
 import { decodeStoreCommand, decodeStoreQuery } from './encoding.ts'
-import { Expiries, expiryBytes, expiryFeature } from './expiries.ts'
+import { expiryBytes, expiryFeature } from './expiries.ts'
 import type { ExpiryClock } from './expiry-clock.ts'
-import { dataDeletionsFeature, isLockKey, isReserved, needsDataDeletions } from './internal-keys.ts'
+import { establishedFeatures, initialStoreFeatures, storeFeatures } from './features.ts'
+import { dataDeletionsFeature, needsDataDeletions } from './internal-keys.ts'
 import { leafKeysMax } from './key-index.ts'
+import {
+  isPlainCurrentRead,
+  KeyOperations,
+  revisionProblem,
+  workPerKeyChange,
+} from './key-operations.ts'
 import { KeySpace } from './key-space.ts'
 import { LeaderClocks } from './leader-clocks.ts'
 import { checkpointsFeature } from './lease-checkpoints.ts'
-import { attachedKeys, type Lease, Leases, visitKeys } from './leases.ts'
-import { isPlainRange, readPage, readRange, type View } from './ranges.ts'
+import { attachedKeys, type Lease, visitKeys } from './leases.ts'
+import { readPage, type View } from './ranges.ts'
 import { type Address, blockUnitsMax, sizeOfChange } from './records.ts'
 import {
   type ChangesRequest,
-  type DeleteRequest,
   etcdRulesFeature,
-  firstQuotaBytes,
-  firstRevision,
-  type IncrementRequest,
   type KeyRange,
   type KeyValue,
   type ListedResult,
@@ -58,10 +64,7 @@ import {
   type Operation,
   type PutOutcome,
   type PutRequest,
-  type RangeRequest,
-  type RangeResult,
   type StoreCommand,
-  type StoreErrorCode,
   type StoreQuery,
   type StoreResult,
   type StoreStats,
@@ -73,8 +76,8 @@ import {
   hasManyItems,
 } from './result-encoding.ts'
 import { isLarge, LargeResults, minimumSizeOf, refusal, withArrays } from './results.ts'
-import { Selection } from './selection.ts'
 import { openStoreSnapshot, type SnapshotHeader, writeStoreSnapshot } from './snapshot.ts'
+import { bytesPerLease, StoreState } from './store-state.ts'
 import { hasTimestampPrefix, needsTimestamp, splitTimestamp } from './timestamps.ts'
 import {
   batchResultsBytesMax,
@@ -83,8 +86,7 @@ import {
   encodeTransactionResults,
   transactionBatchesFeature,
 } from './transaction-batches.ts'
-import { type Action, type Branch, decideTransaction } from './transactions.ts'
-import { Watches } from './watch.ts'
+import type { Watches } from './watch.ts'
 
 /** The sizes of the store's internal structures. Tests use small sizes. */
 export interface StoreSizes {
@@ -96,18 +98,6 @@ export interface StoreSizes {
   readonly stepWork?: number
 }
 
-/**
- * The alarm that the store is full is cleared when this fraction of the quota is free. Otherwise a
- * full store would accept a small change now and then.
- */
-const alarmClearShare = 0.1
-
-/** The work of changing a key, as a multiple of the work of reading one. */
-const workPerKeyChange = 6
-
-/** The estimated memory of a lease, which counts for the quota. */
-const bytesPerLease = 512
-
 /** The approximate overhead of a change in a snapshot, in addition to its key and value. */
 const snapshotEntryBytes = 12
 
@@ -116,62 +106,30 @@ const expiredPerRevisionMax = defineLimit('expiries.perRevisionMax', 1000, 1)
 
 const defaultSizes: StoreSizes = { blockUnits: blockUnitsMax, leafKeys: leafKeysMax }
 
-/**
- * The features that the previous release has too, apart from that of a setting. Move a new feature
- * here one release after it has appeared.
- */
-const establishedFeatures = [
-  accessFeature,
-  etcdRulesFeature,
-  expiryFeature,
-  refundsFeature,
-  transactionBatchesFeature,
-]
-
-/**
- * Servers of different versions can be in one cluster while it is upgraded. A new command or rule
- * needs a new name here, and has no effect until `features.active` has it. Stored logs contain
- * commands from before each activation, which must be `malformed` in a replay too.
- */
-const storeFeatures: Features = {
-  version: 1,
-  names: [...establishedFeatures, checkpointsFeature, dataDeletionsFeature].sort(),
-}
-
-/** The features that are active in an empty store. They never change. */
-export const initialStoreFeatures: Features = { version: 1, names: [] }
-
 type Context = Pick<ApplyContext, 'term' | 'index'>
 
 export class StoreMachine implements ByteMachine {
   readonly features: ActiveFeatures = new ActiveFeatures(storeFeatures, [checkpointsFeature])
-  readonly access: AccessControl = new AccessControl((leaseId) => this.#leases.keysOf(leaseId))
+  readonly access: AccessControl = new AccessControl((leaseId) =>
+    this.#state.leases.keysOf(leaseId),
+  )
   readonly watches: Watches
   /** Counts of the operations that this server has executed. Deleting a range counts once. */
-  readonly executed: { puts: number; deletions: number } = { puts: 0, deletions: 0 }
+  readonly executed: KeyOperations['executed']
   readonly describeCommand: typeof describeCommand = describeCommand
   readonly #clocks = new LeaderClocks({
-    leases: () => this.#leases,
-    expiries: () => this.#expiries,
+    leases: () => this.#state.leases,
+    expiries: () => this.#state.expiries,
     hasCheckpoints: () => this.features.has(checkpointsFeature),
     commandInProgress: () => this.#statsBeforeCommand,
   })
   readonly expiryClock: ExpiryClock = this.#clocks.expiry
   readonly #largeResults = new LargeResults()
   readonly #sizes: StoreSizes
-  #keySpace: KeySpace
+  readonly #state: StoreState
+  readonly #operations: KeyOperations
   #bookmarks = new Bookmarks()
-  #leases = new Leases()
-  #expiries = new Expiries()
-  /** The timestamp of the command that is being executed, if that command has one. */
-  #commandTimestampMs: Milliseconds = 0
   #clientUrls = new Map<string, readonly string[]>()
-  #revision = firstRevision
-  #compactRevision = -1
-  /** Size of the changes that the last compaction has released. */
-  #releasedSize = 0
-  #quotaBytes = firstQuotaBytes
-  #isFull = false
   /** The statistics from before the command in progress; null if no command is in progress. */
   #statsBeforeCommand: StoreStats | null = null
   /** A setting of this server, for its status. It is not part of the state. */
@@ -181,8 +139,10 @@ export class StoreMachine implements ByteMachine {
     this.features.restore(initialStoreFeatures)
     this.features.established = () => establishedFeatures
     this.#sizes = sizes
-    this.#keySpace = new KeySpace(sizes.blockUnits, sizes.leafKeys)
-    this.watches = new Watches(this.#keySpace.records, (key) => this.#keySpace.latest(key))
+    this.#state = new StoreState(new KeySpace(sizes.blockUnits, sizes.leafKeys))
+    this.#operations = new KeyOperations(this.#state)
+    this.watches = this.#state.watches
+    this.executed = this.#operations.executed
   }
 
   /** The URLs at which clients reach each server, as far as the servers have published them. */
@@ -192,17 +152,17 @@ export class StoreMachine implements ByteMachine {
 
   /** Iterates over the leases, oldest first. Their keys have one character for each byte. */
   leases(): Iterable<Readonly<Pick<Lease, 'leaseId' | 'ttlSeconds' | 'keys'>>> {
-    return this.#leases.values()
+    return this.#state.leases.values()
   }
 
   /** The last timestamp that this process has applied from the log; 0 if there was none. */
   get lastDateMs(): Milliseconds {
-    return this.#commandTimestampMs
+    return this.#state.commandTimestampMs
   }
 
   /** Whether keys can expire, or this process has applied a timestamp. */
   get usesWallClock(): boolean {
-    return this.#commandTimestampMs > 0 || !this.#expiries.isEmpty
+    return this.#state.commandTimestampMs > 0 || !this.#state.expiries.isEmpty
   }
 
   /** Whether a long command is partly executed. */
@@ -213,7 +173,7 @@ export class StoreMachine implements ByteMachine {
   /** Returns a client's command as it is written to the log. */
   stamped(bytes: Uint8Array): Uint8Array {
     const hasExpiry = this.features.has(expiryFeature)
-    return this.expiryClock.stamp(bytes, hasExpiry ? this.#commandTimestampMs : Infinity)
+    return this.expiryClock.stamp(bytes, hasExpiry ? this.#state.commandTimestampMs : Infinity)
   }
 
   /** Delays a linearizable read until its expired keys are deleted. */
@@ -291,23 +251,23 @@ export class StoreMachine implements ByteMachine {
       case 'batch':
         return yield* this.#putAll(command.puts, by, pace)
       case 'increment':
-        return this.#increment(command)
+        return this.#operations.increment(command)
       case 'range':
       case 'put':
       case 'delete':
       case 'transaction':
       case 'revokeLease':
         this.#statsBeforeCommand = this.describe()
-        this.#expiries.beginPending()
+        this.#state.expiries.beginPending()
         try {
           if (command.kind === 'revokeLease') return yield* this.#revoke(command, term, pace)
-          const result = yield* this.#executeOperation(command, this.#createView(pace), true)
-          if (this.#keySpace.records.pendingCount > 1) yield* this.watches.prepare(pace)
-          this.#publish()
+          const result = yield* this.#operations.execute(command, this.#createView(pace), true)
+          if (this.#state.keySpace.records.pendingCount > 1) yield* this.watches.prepare(pace)
+          this.#state.publish()
           return result
         } finally {
           this.#statsBeforeCommand = null
-          this.#expiries.publish()
+          this.#state.expiries.publish()
         }
       default:
         return this.#executeKeyless(command, term, by)
@@ -328,18 +288,22 @@ export class StoreMachine implements ByteMachine {
     if (typeof needed === 'string') return refusal(needed)
     if (query.kind === 'lease' && query.withoutKeys !== true) {
       const reader = this.#leaseWithKeys(query.leaseId, needed, pace)
-      return yield* this.#keySpace.withHistoryKept(this.#compactRevision, reader)
+      return yield* this.#state.keySpace.withHistoryKept(this.#state.compactRevision, reader)
     }
     const denial = needed === null ? null : yield* this.access.checkLeases(needed, pace)
     if (denial !== null) return refusal(denial)
-    const revision = this.#revision
+    const revision = this.#state.revision
     switch (query.kind) {
       case 'lease':
         return this.#clocks.describeLease(query.leaseId, revision)
       case 'renewLease':
         return this.#clocks.renewLease(query.leaseId, revision)
       case 'leases':
-        return { kind: 'leases', revision, leaseIds: yield* this.#leases.ids(query.from, pace) }
+        return {
+          kind: 'leases',
+          revision,
+          leaseIds: yield* this.#state.leases.ids(query.from, pace),
+        }
       case 'users':
         return { kind: 'users', revision, access: this.access.withoutSecrets() }
       case 'stats':
@@ -351,8 +315,13 @@ export class StoreMachine implements ByteMachine {
         const problem = query.kind === 'page' ? revisionProblem(query.revision, view) : null
         if (problem !== null) return refusal(problem)
         const reader: Steps<ListedResult> =
-          query.kind === 'page' ? readPage(view, query) : this.#executeOperation(query, view, false)
-        const result = yield* this.#keySpace.withHistoryKept(this.#compactRevision, reader)
+          query.kind === 'page'
+            ? readPage(view, query)
+            : this.#operations.execute(query, view, false)
+        const result = yield* this.#state.keySpace.withHistoryKept(
+          this.#state.compactRevision,
+          reader,
+        )
         const isDated = query.kind === 'page' && query.withExpiries && result.kind === 'range'
         return isDated ? this.expiryClock.withExpiries(result) : result
       }
@@ -362,16 +331,16 @@ export class StoreMachine implements ByteMachine {
   /** Returns numbers for the status of the server. */
   describe(): StoreStats {
     if (this.#statsBeforeCommand !== null) return this.#statsBeforeCommand
-    const { heldBytes, currentSize } = this.#keySpace.records
+    const { heldBytes, currentSize } = this.#state.keySpace.records
     const stats = {
-      revision: this.#revision,
-      compactRevision: this.#compactRevision,
-      keys: this.#keySpace.count,
-      leases: this.#leases.size,
-      bytes: this.#size,
-      historyBytes: this.#keySpace.records.size - this.#releasedSize - currentSize,
-      quotaBytes: this.#quotaBytes,
-      isFull: this.#isFull,
+      revision: this.#state.revision,
+      compactRevision: this.#state.compactRevision,
+      keys: this.#state.keySpace.count,
+      leases: this.#state.leases.size,
+      bytes: this.#state.size,
+      historyBytes: this.#state.keySpace.records.size - this.#state.releasedSize - currentSize,
+      quotaBytes: this.#state.quota.bytes,
+      isFull: this.#state.quota.isFull,
       heldBytes,
       ...(this.keepsHistory && { keepsHistory: true }),
     }
@@ -380,23 +349,26 @@ export class StoreMachine implements ByteMachine {
 
   /** Returns the first keys of a range at once, as of a revision that is not compacted. */
   page(keys: KeyRange, revision: number, wanted: number): KeyValue[] {
-    const { records } = this.#keySpace
+    const { records } = this.#state.keySpace
     const entries: KeyValue[] = []
     const visit = (address: Address) => entries.push(records.entry(address)) < wanted
-    if (wanted > 0) finish(this.#keySpace.scan(keys, revision, visit, false, this.#createPace()))
+    if (wanted > 0)
+      finish(this.#state.keySpace.scan(keys, revision, visit, false, this.#createPace()))
     return entries
   }
 
   /** Frees the memory that compactions have released, without waiting for further changes. */
   defragment(): Steps<void> {
-    const space = this.#keySpace
+    const space = this.#state.keySpace
     // If a snapshot has replaced this key space meanwhile, free nothing more in it.
-    return space.reclaimAll(() => (space === this.#keySpace ? this.#compactRevision : -1))
+    return space.reclaimAll(() =>
+      space === this.#state.keySpace ? this.#state.compactRevision : -1,
+    )
   }
 
   /** Returns freed memory to the system. Call it four times a second, between defragmentations. */
   collect(): void {
-    this.#keySpace.records.collect()
+    this.#state.keySpace.records.collect()
   }
 
   /** A query for changes waits until there are some. Other queries do not wait. */
@@ -437,31 +409,34 @@ export class StoreMachine implements ByteMachine {
 
   nextSnapshotBytes(): number {
     // Estimate the number of stored changes, assuming one change per revision.
-    const changes = Math.max(this.#keySpace.count, this.#revision - this.#compactRevision)
-    const size = this.#size - this.#expiries.size * (expiryBytes - snapshotEntryBytes)
+    const changes = Math.max(
+      this.#state.keySpace.count,
+      this.#state.revision - this.#state.compactRevision,
+    )
+    const size = this.#state.size - this.#state.expiries.size * (expiryBytes - snapshotEntryBytes)
     return Math.max(0, size - changes * (sizeOfChange(0, 0) - snapshotEntryBytes))
   }
 
   snapshot(): Iterable<Uint8Array> {
-    const records = this.#keySpace.records.capture(this.#compactRevision)
+    const records = this.#state.keySpace.records.capture(this.#state.compactRevision)
     return writeStoreSnapshot(this.snapshotHeader(), records)
   }
 
   /** Returns a copy of the state, except for the records. */
   snapshotHeader(): SnapshotHeader {
-    const leases = [...this.#leases.values()]
+    const leases = [...this.#state.leases.values()]
     const hasCheckpoints = this.features.has(checkpointsFeature)
     return {
       features: this.features.active ?? initialStoreFeatures,
-      revision: this.#revision,
-      compactRevision: this.#compactRevision,
+      revision: this.#state.revision,
+      compactRevision: this.#state.compactRevision,
       leases,
       clientUrls: new Map(this.#clientUrls),
-      quotaBytes: this.#quotaBytes,
+      quotaBytes: this.#state.quota.bytes,
       isFull: this.describe().isFull,
       access: this.features.has(accessFeature) ? this.access.capture() : undefined,
       checkpoints: hasCheckpoints ? this.#clocks.checkpoints.capture(leases) : undefined,
-      expiries: this.features.has(expiryFeature) ? this.#expiries.capture() : undefined,
+      expiries: this.features.has(expiryFeature) ? this.#state.expiries.capture() : undefined,
     }
   }
 
@@ -472,42 +447,42 @@ export class StoreMachine implements ByteMachine {
   /** Builds the keys and leases separately, so readers see the old state until the last step. */
   *restoreInSteps(chunks: Iterable<Uint8Array>): Steps<void> {
     const pace = this.#createPace()
-    const next = new StoreMachine(this.#sizes)
+    const next = new StoreState(new KeySpace(this.#sizes.blockUnits, this.#sizes.leafKeys))
     this.#clocks.isRestoring = true
     // Throws, in the first step, if the snapshot uses a feature that this release lacks.
     const check = (some: Features): void => new ActiveFeatures(this.features.known).restore(some)
     const { header, entries } = yield* openStoreSnapshot(chunks, pace, check)
     const { round = 0, seconds = [], grantRounds = [] } = header.checkpoints ?? {}
     for (const [at, { leaseId, ttlSeconds }] of header.leases.entries()) {
-      next.#leases.add(leaseId, ttlSeconds, grantRounds[at]).checkpointSeconds = seconds[at] ?? 0
+      next.leases.add(leaseId, ttlSeconds, grantRounds[at]).checkpointSeconds = seconds[at] ?? 0
       if (pace.spend(2)) yield
     }
     for (const expiry of header.expiries ?? []) {
-      next.#expiries.add(expiry)
+      next.expiries.add(expiry)
       if (pace.spend(4)) yield
     }
     for (const entry of entries) {
-      next.#append(entry, next.#keySpace.latest(entry.key))
+      next.append(entry, next.keySpace.latest(entry.key))
       if (pace.spend(2 + workOfBytes(entry.key.length + entry.value.length))) yield
     }
     this.#clocks.isRestoring = false
     this.features.restore(header.features)
-    this.#keySpace = next.#keySpace
+    this.#state.keySpace = next.keySpace
     this.#bookmarks = new Bookmarks()
-    this.#leases = next.#leases
-    this.#expiries = next.#expiries
+    this.#state.leases = next.leases
+    this.#state.expiries = next.expiries
     this.#clocks.checkpoints.round = round
     this.lead(this.#clocks.leases.term)
-    this.#revision = header.revision
-    this.#compactRevision = header.compactRevision
+    this.#state.revision = header.revision
+    this.#state.compactRevision = header.compactRevision
     this.#clientUrls = new Map(header.clientUrls)
-    this.#quotaBytes = header.quotaBytes
-    this.#isFull = header.isFull
+    this.#state.quota.bytes = header.quotaBytes
+    this.#state.quota.isFull = header.isFull
     this.access.restore(header.access)
-    const { records } = this.#keySpace
+    const { records } = this.#state.keySpace
     records.publish()
-    this.#releasedSize = records.sizeReleasedAt(this.#compactRevision)
-    this.watches.restored(records, this.#revision, this.#compactRevision)
+    this.#state.releasedSize = records.sizeReleasedAt(this.#state.compactRevision)
+    this.watches.restored(records, this.#state.revision, this.#state.compactRevision)
   }
 
   /** Executes a command, or one transaction of a batch. Reads the timestamp from `entry`. */
@@ -530,7 +505,7 @@ export class StoreMachine implements ByteMachine {
       this.#tryFastPut(command, by) ?? (yield* this.executeInSteps(command, term, by, pace))
     if (!isLarge(result)) return result
     this.#largeResults.add(index, result)
-    return { kind: 'large', revision: this.#revision, index }
+    return { kind: 'large', revision: this.#state.revision, index }
   }
 
   isSharedResponse(response: Uint8Array): boolean {
@@ -580,9 +555,9 @@ export class StoreMachine implements ByteMachine {
 
   #createView(pace: Pace): View {
     const [space, revision, compactRevision] = [
-      this.#keySpace,
-      this.#revision,
-      this.#compactRevision,
+      this.#state.keySpace,
+      this.#state.revision,
+      this.#state.compactRevision,
     ]
     return {
       space,
@@ -605,17 +580,8 @@ export class StoreMachine implements ByteMachine {
   #tryFastPut(command: StoreCommand, by: Principal): StoreResult | null {
     if (command.kind !== 'put') return null
     const denial = this.access.check(by, command)
-    if (denial === null) return this.#putAndPublish(command)
+    if (denial === null) return this.#operations.putAndPublish(command)
     return denial instanceof Map ? null : refusal(denial)
-  }
-
-  #putAndPublish(put: PutRequest): StoreResult {
-    const problem = this.#putProblem(put)
-    if (problem !== null) return refusal(problem)
-    if (!this.#hasSpaceFor(this.#sizeOf(put))) return refusal('noSpace')
-    const result = this.#put(put)
-    this.#publish()
-    return result
   }
 
   /** Reads the current value of one key. Returns null for any other query. */
@@ -623,27 +589,12 @@ export class StoreMachine implements ByteMachine {
     if (query.kind !== 'range' || query.keys.kind !== 'key' || !isPlainCurrentRead(query))
       return null
     if (this.access.check(by, query) !== null) return null
-    const revision = this.#revision
-    const result = this.#rangeOf(this.#keySpace.published(query.keys.key, revision), revision)
+    const revision = this.#state.revision
+    const result = this.#operations.rangeOf(
+      this.#state.keySpace.published(query.keys.key, revision),
+      revision,
+    )
     return query.withExpiries ? this.expiryClock.withExpiries(result) : result
-  }
-
-  /** Executes a put, or a plain read or deletion of one key, without steps. Otherwise null. */
-  #tryFastAction(part: Action | Branch): StoreResult | null {
-    if (part.kind === 'put') return this.#put(part)
-    if (part.kind === 'branch' || part.keys.kind !== 'key') return null
-    if (part.kind === 'range' ? !isPlainCurrentRead(part) : part.withPrevious) return null
-    if (part.kind === 'delete' && part.onlyData) return null
-    const current = this.#keySpace.existing(this.#keySpace.latest(part.keys.key))
-    if (part.kind === 'range') return this.#rangeOf(current, this.#commandRevision)
-    if (current !== 0) this.#deleteKey(part.keys.key, current)
-    this.executed.deletions += 1
-    return { kind: 'delete', revision: this.#commandRevision, deleted: current && 1, previous: [] }
-  }
-
-  #rangeOf(address: Address, revision: number): RangeResult {
-    const entries = address === 0 ? [] : [this.#keySpace.records.entry(address)]
-    return { kind: 'range', revision, entries, count: entries.length, more: false }
   }
 
   /* Commands. */
@@ -651,7 +602,7 @@ export class StoreMachine implements ByteMachine {
   *#putAll(puts: readonly PutRequest[], by: Principal, pace: Pace): Steps<StoreResult> {
     const outcomes: PutOutcome[] = []
     let checked: CheckedLeases | undefined
-    const { records } = this.#keySpace
+    const { records } = this.#state.keySpace
     let size = records.size
     for (const put of puts) {
       // Count the bytes written: a put that keeps its value copies far more than its own size.
@@ -662,21 +613,10 @@ export class StoreMachine implements ByteMachine {
         checked ??= new Map()
         denial = yield* this.access.checkLeases(denial, pace, checked)
       }
-      const result = denial === null ? this.#putAndPublish(put) : refusal(denial)
+      const result = denial === null ? this.#operations.putAndPublish(put) : refusal(denial)
       outcomes.push(result.kind === 'error' ? result.code : result.revision)
     }
-    return { kind: 'batch', revision: this.#revision, outcomes }
-  }
-
-  #increment({ key, by, ttlMs, ifExists }: IncrementRequest): StoreResult {
-    const current = this.#keySpace.existing(this.#keySpace.latest(key))
-    if (current === 0 && ifExists) return refusal('keyNotFound')
-    const sum = addToCounter(current === 0 ? null : this.#keySpace.records.entry(current).value, by)
-    if (typeof sum === 'string') return refusal(sum)
-    const end = current === 0 ? { leaseId: 0n, ...(ttlMs && { ttlMs }) } : { leaseId: null }
-    const value = encodeCounter(sum)
-    const result = this.#putAndPublish({ kind: 'put', key, value, withPrevious: false, ...end })
-    return result.kind === 'error' ? result : { kind: 'sum', revision: result.revision, sum }
+    return { kind: 'batch', revision: this.#state.revision, outcomes }
   }
 
   /**
@@ -691,12 +631,12 @@ export class StoreMachine implements ByteMachine {
     const isRefund = command.kind === 'increment' && command.ifExists
     const feature = isRefund && this.features.has(expiryFeature) ? refundsFeature : expiryFeature
     if (!this.features.has(feature)) return false
-    this.#commandTimestampMs = dateMs
-    if (this.#expiries.nextDateMs > dateMs) return true
+    this.#state.commandTimestampMs = dateMs
+    if (this.#state.expiries.nextDateMs > dateMs) return true
     const pace = this.#createPace()
     this.#clocks.isExpiring = true
     try {
-      while (this.#expiries.nextDateMs <= dateMs) yield* this.#expireOverdueKeys(dateMs, pace)
+      while (this.#state.expiries.nextDateMs <= dateMs) yield* this.#expireOverdueKeys(dateMs, pace)
     } finally {
       this.#clocks.isExpiring = false
       this.#statsBeforeCommand = null
@@ -707,18 +647,18 @@ export class StoreMachine implements ByteMachine {
   /** Deletes the earliest overdue keys, as one revision. */
   *#expireOverdueKeys(dateMs: Milliseconds, pace: Pace): Steps<void> {
     this.#statsBeforeCommand = this.describe()
-    this.#expiries.beginPending()
+    this.#state.expiries.beginPending()
     for (let left = expiredPerRevisionMax(); left > 0; left--) {
-      const key = this.#expiries.takeOverdue(dateMs)
+      const key = this.#state.expiries.takeOverdue(dateMs)
       if (key === null) break
-      this.#append(this.#deletionOf(key), this.#keySpace.latest(key))
+      this.#state.append(this.#state.deletionOf(key), this.#state.keySpace.latest(key))
       if (pace.spend(2 * workPerKeyChange + workOfBytes(key.length))) yield
     }
-    if (this.#keySpace.records.pendingCount > 1) yield* this.watches.prepare(pace)
+    if (this.#state.keySpace.records.pendingCount > 1) yield* this.watches.prepare(pace)
     this.#statsBeforeCommand = null
-    this.#expiries.publish()
-    this.#clearAlarmIfFree()
-    this.#publish()
+    this.#state.expiries.publish()
+    this.#state.clearAlarmIfFree()
+    this.#state.publish()
   }
 
   *#revoke(
@@ -726,21 +666,21 @@ export class StoreMachine implements ByteMachine {
     term: Term,
     pace: Pace,
   ): Steps<StoreResult> {
-    const lease = this.#leases.get(command.leaseId)
+    const lease = this.#state.leases.get(command.leaseId)
     if (lease === undefined) return refusal('leaseNotFound')
     if (command.term !== null && command.term !== term) return refusal('notLeader')
-    const { records } = this.#keySpace
-    yield* visitKeys(lease, this.#keySpace, this.#revision, pace, (address) => {
+    const { records } = this.#state.keySpace
+    yield* visitKeys(lease, this.#state.keySpace, this.#state.revision, pace, (address) => {
       const key = records.key(address)
-      // Bypass `#append`: the lease's set of keys need not be updated, as the lease is deleted.
-      this.#keySpace.append(this.#deletionOf(key), address)
+      // Bypass the state's `append`: the lease's set of keys need not be updated, as the lease is deleted.
+      this.#state.keySpace.append(this.#state.deletionOf(key), address)
       pace.add(workPerKeyChange + workOfBytes(key.length))
     })
     if (records.pendingCount > 1) yield* this.watches.prepare(pace)
-    this.#leases.delete(lease)
+    this.#state.leases.delete(lease)
     this.#clocks.leases.ended(lease)
-    this.#clearAlarmIfFree()
-    this.#publish()
+    this.#state.clearAlarmIfFree()
+    this.#state.publish()
     return this.#doneResult()
   }
 
@@ -752,26 +692,26 @@ export class StoreMachine implements ByteMachine {
   ): StoreResult {
     switch (command.kind) {
       case 'compact':
-        if (command.revision <= this.#compactRevision) return refusal('compacted')
-        if (command.revision > this.#revision) return refusal('futureRevision')
-        this.#compactRevision = command.revision
-        this.#releasedSize = this.#keySpace.records.sizeReleasedAt(command.revision)
-        this.#clearAlarmIfFree()
+        if (command.revision <= this.#state.compactRevision) return refusal('compacted')
+        if (command.revision > this.#state.revision) return refusal('futureRevision')
+        this.#state.compactRevision = command.revision
+        this.#state.releasedSize = this.#state.keySpace.records.sizeReleasedAt(command.revision)
+        this.#state.clearAlarmIfFree()
         this.watches.compacted(command.revision)
         return this.#doneResult()
       case 'grantLease': {
         const { leaseId, ttlSeconds } = command
         // 0n means that a key has no lease.
         if (leaseId === 0n) return refusal('malformed')
-        if (this.#leases.get(leaseId) !== undefined) return refusal('leaseExists')
-        if (!this.#hasSpaceFor(bytesPerLease)) return refusal('noSpace')
+        if (this.#state.leases.get(leaseId) !== undefined) return refusal('leaseExists')
+        if (!this.#state.hasSpaceFor(bytesPerLease)) return refusal('noSpace')
         this.#clocks.leases.granted(
-          this.#leases.add(leaseId, ttlSeconds, this.#clocks.checkpoints.round),
+          this.#state.leases.add(leaseId, ttlSeconds, this.#clocks.checkpoints.round),
         )
         return this.#doneResult()
       }
       case 'checkpoint':
-        this.#clocks.checkpoints.apply(command, term, this.#leases)
+        this.#clocks.checkpoints.apply(command, term, this.#state.leases)
         return this.#doneResult()
       case 'access': {
         if (!this.features.has(accessFeature)) return refusal('malformed')
@@ -781,11 +721,11 @@ export class StoreMachine implements ByteMachine {
       case 'expire':
         return this.#doneResult()
       case 'setQuota':
-        this.#quotaBytes = command.quotaBytes
-        this.#clearAlarmIfFree()
+        this.#state.quota.bytes = command.quotaBytes
+        this.#state.clearAlarmIfFree()
         return this.#doneResult()
       case 'setAlarm':
-        this.#isFull = command.isFull
+        this.#state.quota.isFull = command.isFull
         return this.#doneResult()
       case 'publish':
         this.#clientUrls.set(command.serverId, command.urls)
@@ -793,202 +733,21 @@ export class StoreMachine implements ByteMachine {
     }
   }
 
-  /** Makes the pending changes visible, as the next revision. */
-  #publish(): void {
-    const { records } = this.#keySpace
-    const firstChange = records.firstPending
-    if (firstChange === 0) return
-    this.#revision += 1
-    records.publish()
-    this.watches.changed(firstChange, this.#revision)
-    this.#keySpace.reclaim(this.#compactRevision)
-  }
-
   /* Leases. */
 
   /** Describes a lease with its keys, and checks the permission for exactly those keys. */
   *#leaseWithKeys(leaseId: bigint, needed: NeededLeases | null, pace: Pace): Steps<StoreResult> {
-    const lease = this.#leases.get(leaseId)
-    const result = this.#clocks.describeLease(leaseId, this.#revision)
+    const lease = this.#state.leases.get(leaseId)
+    const result = this.#clocks.describeLease(leaseId, this.#state.revision)
     if (lease === undefined || result.kind !== 'lease') return result
-    const keys = yield* attachedKeys(lease, this.#keySpace.records, pace)
+    const keys = yield* attachedKeys(lease, this.#state.keySpace.records, pace)
     const denial = needed && (yield* this.access.checkLeases(needed, pace, new Map(), () => keys))
     return denial === null ? { ...result, keys } : refusal(denial)
   }
 
-  /* Ranges, puts, deletions and transactions. */
-
-  /** Executes an operation or a transaction. All checks come before the first change. */
-  *#executeOperation(operation: Operation, view: View, isCommand: boolean): Steps<ListedResult> {
-    const isAlone = operation.kind !== 'transaction'
-    const actions: Action[] = isAlone ? [operation] : []
-    const part = isAlone ? operation : yield* decideTransaction(view, operation, actions)
-    if (typeof part === 'string') return refusal(part)
-    let size = 0
-    for (const action of actions) {
-      const problem = this.#problemOf(action, view)
-      if (problem !== null) return refusal(problem)
-      if (action.kind === 'put') size += this.#sizeOf(action)
-      if (view.pace.spend(1)) yield
-    }
-    if (!this.#hasSpaceFor(size)) return refusal('noSpace')
-    return yield* this.#executeAction(part, view, isCommand)
-  }
-
-  /** Size of the keys, the values, their history, the leases and the expiries. */
-  get #size(): number {
-    const ends = bytesPerLease * this.#leases.size + this.#expiries.bytes
-    return this.#keySpace.records.size - this.#releasedSize + ends
-  }
-
-  /**
-   * Whether a change fits into the quota. Deletions always do. If a change does not fit, the alarm
-   * is raised, and all such changes are refused until some space is free.
-   */
-  #hasSpaceFor(size: number): boolean {
-    if (size === 0) return true
-    const share = this.#isFull ? 1 - alarmClearShare : 1
-    this.#isFull = this.#size + size > share * this.#quotaBytes
-    return !this.#isFull
-  }
-
-  /** Clears the full-store alarm as soon as there is space, since load balancers react to it. */
-  #clearAlarmIfFree(): void {
-    this.#isFull &&= this.#size > (1 - alarmClearShare) * this.#quotaBytes
-  }
-
-  /** Returns the maximum number of bytes that a put adds to the store's size. */
-  #sizeOf({ key, value, ttlMs }: PutRequest): number {
-    const expiry = ttlMs === undefined ? 0 : expiryBytes + key.length
-    return sizeOfChange(key.length, (value ?? this.#valueOf(key)).length) + expiry
-  }
-
-  #valueOf(key: Uint8Array): Uint8Array {
-    const current = this.#keySpace.existing(this.#keySpace.latest(key))
-    return current === 0 ? noBytes : this.#keySpace.records.entry(current).value
-  }
-
-  #problemOf(action: Action, view: View): StoreErrorCode | null {
-    if (action.kind === 'put') return this.#putProblem(action)
-    if (action.kind === 'delete') return null
-    return revisionProblem(action.negativeRevision ?? action.revision, view)
-  }
-
-  #putProblem({ key, value, leaseId, ttlMs }: PutRequest): StoreErrorCode | null {
-    if (ttlMs !== undefined && !this.#expiries.hasRoomFor(key)) return 'noSpace'
-    const hasLease = leaseId !== null && leaseId !== 0n
-    if (hasLease && this.#leases.get(leaseId) === undefined) return 'leaseNotFound'
-    if (value !== null && leaseId !== null) return null
-    return this.#keySpace.existing(this.#keySpace.latest(key)) === 0 ? 'keyNotFound' : null
-  }
-
-  *#executeAction(part: Action | Branch, view: View, isCommand: boolean): Steps<ListedResult> {
-    switch (part.kind) {
-      case 'range':
-        return yield* readRange(view, part, isCommand ? this.#commandRevision : view.revision)
-      case 'put': {
-        const before = view.space.records.size
-        const result = this.#put(part)
-        if (view.pace.spend(workPerKeyChange + workOfBytes(view.space.records.size - before))) yield
-        return result
-      }
-      case 'delete':
-        return yield* this.#delete(part, view.pace)
-      default: {
-        const results: ListedResult[] = []
-        for (const one of part.parts) {
-          const before = view.space.records.size
-          const result = isCommand ? this.#tryFastAction(one) : null
-          results.push(result ?? (yield* this.#executeAction(one, view, isCommand)))
-          const work = workPerKeyChange + workOfBytes(view.space.records.size - before)
-          if (result !== null && view.pace.spend(work)) yield
-        }
-        const revision = isCommand ? this.#commandRevision : view.revision
-        return { kind: 'transaction', revision, succeeded: part.succeeded, results }
-      }
-    }
-  }
-
-  *#delete({ keys, withPrevious, onlyData }: DeleteRequest, pace: Pace): Steps<ListedResult> {
-    const { records } = this.#keySpace
-    const previous = new Selection()
-    let deleted = 0
-    const visit = (address: Address): boolean => {
-      const key = records.key(address)
-      const hasLease = records.leaseId(address) !== 0n
-      if (onlyData && (isReserved(key) || (hasLease && isLockKey(records.entry(address))))) {
-        return true
-      }
-      deleted += 1
-      if (withPrevious) previous.add(records, address)
-      this.#deleteKey(key, address)
-      pace.add(workPerKeyChange + workOfBytes(key.length))
-      return true
-    }
-    yield* this.#keySpace.scan(keys, this.#revision + 1, visit, true, pace)
-    this.executed.deletions += 1
-    return { kind: 'delete', revision: this.#commandRevision, deleted, previous }
-  }
-
-  #put({ key, value, leaseId, withPrevious, ttlMs }: PutRequest): StoreResult {
-    const { records } = this.#keySpace
-    const latest = this.#keySpace.latest(key)
-    const current = this.#keySpace.existing(latest)
-    const modRevision = this.#revision + 1
-    const previous =
-      current !== 0 && (withPrevious || value === null) ? records.entry(current) : null
-    const entry: KeyValue = {
-      key,
-      value: value ?? previous?.value ?? noBytes,
-      createRevision: current === 0 ? modRevision : records.createRevision(current),
-      modRevision,
-      version: current === 0 ? 1 : records.version(current) + 1,
-      leaseId: leaseId ?? (current === 0 ? 0n : records.leaseId(current)),
-    }
-    this.#append(entry, latest)
-    if (current !== 0 && leaseId !== null) this.#expiries.delete(key)
-    if (ttlMs !== undefined) {
-      this.#expiries.add({ key: latin1Decode(key), dateMs: this.#commandTimestampMs + ttlMs })
-    }
-    this.executed.puts += 1
-    return { kind: 'put', revision: modRevision, previous: withPrevious ? previous : null }
-  }
-
-  #deleteKey(key: Uint8Array, current: Address): void {
-    this.#expiries.delete(key)
-    this.#append(this.#deletionOf(key), current)
-  }
-
-  #deletionOf(key: Uint8Array): KeyValue {
-    const modRevision = this.#revision + 1
-    return { key, value: noBytes, createRevision: 0, modRevision, version: 0, leaseId: 0n }
-  }
-
-  /** Records a change. `latest` is the key's latest record; 0 if there is none. */
-  #append(entry: KeyValue, latest: Address): void {
-    const leaseBefore = latest === 0 ? 0n : this.#keySpace.records.leaseId(latest)
-    this.#keySpace.append(entry, latest)
-    if (leaseBefore !== entry.leaseId) this.#leases.move(entry.key, leaseBefore, entry.leaseId)
-  }
-
-  /** The revision that the running command sees: one higher once it has made a change. */
-  get #commandRevision(): number {
-    return this.#keySpace.records.firstPending === 0 ? this.#revision : this.#revision + 1
-  }
-
   #doneResult(): StoreResult {
-    return { kind: 'done', revision: this.#revision }
+    return { kind: 'done', revision: this.#state.revision }
   }
-}
-
-/** Whether a range asks for the current keys with their values, and for nothing else. */
-function isPlainCurrentRead(range: RangeRequest): boolean {
-  return range.revision === 0 && !range.keysOnly && isPlainRange(range)
-}
-
-function revisionProblem(revision: number, view: View): StoreErrorCode | null {
-  if (revision > view.revision) return 'futureRevision'
-  return revision !== 0 && revision < view.compactRevision ? 'compacted' : null
 }
 
 /** No answer is longer than a message. */
