@@ -232,15 +232,15 @@ export const mutantsOfTheCore = [
     bug: 'an entry is applied twice',
   },
   {
-    name: 'legacy-answers-credited-in-full',
+    name: 'course-answers-credited-in-full',
     file: 'packages/kontiki/src/consensus/raft/course-peer.ts',
-    replace: 'peer.matched(peer.credit.succeeded(), peer.nextRequestId)',
-    by: 'peer.matched(raft.log.lastIndex, peer.nextRequestId)',
+    replace: 'peer.matched(peer.course.credit.succeeded(), peer.requests.nextId)',
+    by: 'peer.matched(raft.log.lastIndex, peer.requests.nextId)',
     bug: 'a bare Success acknowledges the whole log (every public course solution)',
     overrides: { foreign: 1 },
   },
   {
-    name: 'legacy-credit-off-by-one',
+    name: 'course-credit-off-by-one',
     file: 'packages/kontiki/src/consensus/raft/course-peer.ts',
     replace:
       '    while (this.#successCount > this.#coveredRequestCount && this.#covers.length > 0) {',
@@ -265,7 +265,7 @@ export const mutantsOfTheCore = [
   },
   {
     name: 'any-term-believed',
-    file: 'packages/kontiki/src/consensus/replica/replica.ts',
+    file: 'packages/kontiki/src/consensus/replica/term-limit.ts',
     replace: '  return term <= termMaxAt(now)',
     by: '  return term <= Number.MAX_SAFE_INTEGER + now',
     bug: 'a damaged message, or a broken peer, uses up all terms: no leader can be elected again',

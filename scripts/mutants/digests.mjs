@@ -33,7 +33,7 @@ export const mutantsOfDigests = [
   {
     name: 'digest-origin-forgotten',
     file: 'packages/kontiki/src/consensus/replica/replica.ts',
-    replace: 'take: () => this.#machine.snapshot(this.#digests?.origin ?? this.id)',
+    replace: 'take: () => this.#machine.snapshot(this.#checks.digests?.origin ?? this.id)',
     by: 'take: () => this.#machine.snapshot(this.id)',
     bug: "after a restart, a received state counts as the server's own",
     tests,

@@ -51,7 +51,7 @@ export const mutantsOfMembership = [
   },
   {
     name: 'configuration-adopted-when-committed',
-    file: 'packages/kontiki/src/consensus/raft/configuration-history.ts',
+    file: 'packages/kontiki/src/consensus/raft/log-changes.ts',
     replace: '  raft.configuration = raft.configurations.newest',
     by:
       '  const { commitIndex, configurations, log } = raft\n' +
@@ -60,7 +60,7 @@ export const mutantsOfMembership = [
   },
   {
     name: 'configuration-not-rolled-back',
-    file: 'packages/kontiki/src/consensus/raft/configuration-history.ts',
+    file: 'packages/kontiki/src/consensus/raft/log-changes.ts',
     replace: '  if (raft.configurations.truncated(from)) applyConfiguration(raft)\n',
     by: '',
     bug: 'a configuration stays in use after its entry was removed (NuRaft 67, redisraft 619e623)',
@@ -171,15 +171,15 @@ export const mutantsOfMembership = [
   },
   {
     name: 'learner-stands-for-election',
-    file: 'packages/kontiki/src/consensus/raft/configuration-history.ts',
+    file: 'packages/kontiki/src/consensus/raft/election.ts',
     replace: '  if (isVoter(configuration, id)) return isNamedIn(',
-    by: '  if (isMember(configuration, id)) return isNamedIn(',
+    by: '  if (isVoter(configuration, id) || configuration.learners.includes(id)) return isNamedIn(',
     bug: 'a learner starts elections, and raises terms (§4.2.1)',
     tests: plays,
   },
   {
     name: 'successor-campaigns-as-former-voter',
-    file: 'packages/kontiki/src/consensus/raft/configuration-history.ts',
+    file: 'packages/kontiki/src/consensus/raft/election.ts',
     replace: 'return isNamedIn(configuration, id, incarnation)',
     by: 'return true',
     bug: 'a new server elects itself while its log ends where a namesake was the only voter',

@@ -94,7 +94,7 @@ const activation = [
 const quota = [
   {
     name: 'full-store-refuses-deletions',
-    file: machine,
+    file: 'packages/kontiki/src/store/machine/quota.ts',
     replace: '    if (size === 0) return true\n',
     by: '',
     bug: 'a full store refuses reads and deletions, so it remains full',
@@ -102,7 +102,7 @@ const quota = [
   },
   {
     name: 'transaction-beyond-the-quota',
-    file: machine,
+    file: 'packages/kontiki/src/store/machine/key-operations.ts',
     replace: "if (action.kind === 'put') size +=",
     by: "if (action.kind === 'put' && isAlone) size +=",
     bug: 'the puts of a transaction are not checked against the quota',
@@ -111,15 +111,16 @@ const quota = [
   {
     name: 'compaction-frees-no-quota',
     file: machine,
-    replace: 'this.#releasedSize = this.#keySpace.records.sizeReleasedAt(command.revision)',
+    replace:
+      'this.#state.releasedSize = this.#state.keySpace.records.sizeReleasedAt(command.revision)',
     by: '',
     bug: 'compacted history still counts for the quota',
     tests: testsOfMachine,
   },
   {
     name: 'alarm-ends-at-once',
-    file: machine,
-    replace: 'this.#isFull ? 1 - alarmClearShare : 1',
+    file: 'packages/kontiki/src/store/machine/quota.ts',
+    replace: 'this.isFull ? 1 - alarmClearShare : 1',
     by: '1',
     bug: 'each small change ends the alarm of a full store',
     tests: testsOfMachine,
@@ -127,7 +128,7 @@ const quota = [
   {
     name: 'alarm-not-restored',
     file: machine,
-    replace: '    this.#isFull = header.isFull\n',
+    replace: '    this.#state.quota.isFull = header.isFull\n',
     by: '',
     bug: 'a server that starts from a snapshot accepts changes that the others refuse',
     tests: testsOfMachine,
@@ -135,7 +136,7 @@ const quota = [
   {
     name: 'quota-not-restored',
     file: machine,
-    replace: '    this.#quotaBytes = header.quotaBytes\n',
+    replace: '    this.#state.quota.bytes = header.quotaBytes\n',
     by: '',
     bug: 'a server that starts from a snapshot has the default quota',
     tests: testsOfMachine,

@@ -18,7 +18,7 @@ export const mutantsOfRebuild = [
   },
   {
     name: 'stands-while-rebuilt',
-    file: 'packages/kontiki/src/consensus/raft/configuration-history.ts',
+    file: 'packages/kontiki/src/consensus/raft/election.ts',
     replace: '  if (isRebuilding(raft)) return false\n',
     by: '  if (isRebuilding(raft) && raft.now < 0) return false\n',
     bug: 'a server that has lost its log is elected by one that lacks the same',
@@ -51,7 +51,7 @@ export const mutantsOfRebuild = [
   {
     name: 'answer-from-before-a-loss',
     file: 'packages/kontiki/src/consensus/raft/peer.ts',
-    replace: '    this.firstRequestId = this.nextRequestId\n',
+    replace: '    this.requests.firstId = this.requests.nextId\n',
     by: '',
     bug: 'the leader counts an acknowledgement from before a known loss',
     tests: ['test/scenarios.test.ts'],

@@ -129,8 +129,8 @@ export const mutantsOfRepair = [
   {
     name: 'delayed-answer-extends-lease',
     file: 'packages/kontiki/src/consensus/raft/slow-link.ts',
-    replace: 'peer.delayedBefore) peer.contactAt =',
-    by: 'peer.delayedBefore) peer.contactAt = peer.provenContactAt =',
+    replace: 'peer.contact.delayedBefore) peer.contact.at =',
+    by: 'peer.contact.delayedBefore) peer.contact.at = peer.contact.provenAt =',
     bug: 'a lease counts from the arrival of an answer, and outlasts the next election',
     tests: ['packages/kontiki/test/raft/slow-link.test.ts'],
   },

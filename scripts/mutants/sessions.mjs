@@ -79,11 +79,11 @@ const sessions = [
     name: 'expiry-by-local-clock',
     edits: [
       {
-        file: 'packages/kontiki/src/consensus/replica/replica.ts',
-        replace: 'const outcome = this.#applier.applyStep(entry)',
+        file: 'packages/kontiki/src/consensus/replica/application.ts',
+        replace: 'const outcome = applier.applyStep(entry)',
         by:
-          'Object.assign(this.#machine, { localMs: this.#parts.clock.now() })\n' +
-          '    const outcome = this.#applier.applyStep(entry)',
+          'Object.assign(sessions, { localMs: driver.state.now })\n' +
+          '    const outcome = applier.applyStep(entry)',
       },
       {
         file: sessionMachine,

@@ -16,7 +16,7 @@ export const mutantsOfSlowness = [
   {
     name: 'receipts-are-no-contact',
     file: `${core}/slow-link.ts`,
-    replace: '    peer.contactAt = now\n',
+    replace: '    peer.contact.at = now\n',
     by: '',
     bug: 'a leader steps down while its followers are receiving a large entry',
     overrides: members,

@@ -56,10 +56,10 @@ export const mutantsOfSnapshots = [
   {
     name: 'snapshot-later-than-its-label',
     file: 'packages/kontiki/src/consensus/replica/replica.ts',
-    replace: '        take: () => this.#machine.snapshot(this.#digests?.origin ?? this.id),',
+    replace: '        take: () => this.#machine.snapshot(this.#checks.digests?.origin ?? this.id),',
     by:
       '        take: () => {\n          const machine = this.#machine\n' +
-      '          const origin = this.#digests?.origin ?? this.id\n' +
+      '          const origin = this.#checks.digests?.origin ?? this.id\n' +
       '          return (function* () {\n            yield* machine.snapshot(origin)\n' +
       '          })()\n        },',
     bug: 'a snapshot contains entries after its last index (etcd 13766)',
@@ -345,8 +345,8 @@ export const mutantsOfSnapshots = [
   {
     name: 'snapshot-within-a-batch',
     file: 'packages/kontiki/src/consensus/replica/replica.ts',
-    replace: 'this.#isChanging || this.#isBehindCore ||',
-    by: 'this.#isChanging ||',
+    replace: 'this.#application.isChanging || this.#isBehindCore ||',
+    by: 'this.#application.isChanging ||',
     bug: "a snapshot has the index of a batch's last entry before that entry is applied",
     tests: ['packages/kontiki/test/replica/snapshots.test.ts'],
   },

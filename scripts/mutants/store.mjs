@@ -31,10 +31,10 @@ const revisions = [
   {
     name: 'revision-for-nothing',
     file: machine,
-    replace: '          this.#publish()\n          return result\n',
+    replace: '          this.#state.publish()\n          return result\n',
     by:
-      "          if (result.kind === 'delete' && result.deleted === 0) this.#revision += 1\n" +
-      '          this.#publish()\n          return result\n',
+      "          if (result.kind === 'delete' && result.deleted === 0) this.#state.revision += 1\n" +
+      '          this.#state.publish()\n          return result\n',
     bug: 'deleting nothing takes a revision',
     overrides,
   },
@@ -56,7 +56,7 @@ const revisions = [
   },
   {
     name: 'transaction-checked-in-part',
-    file: machine,
+    file: 'packages/kontiki/src/store/machine/key-operations.ts',
     replace: '    for (const action of actions) {\n',
     by: '    for (const action of actions.slice(0, 1)) {\n',
     bug: 'a transaction changes something before it finds an operation impossible (etcd 18667)',
@@ -90,9 +90,9 @@ const revisions = [
   },
   {
     name: 'half-a-revision-read',
-    file: machine,
-    replace: 'readRange(view, part, isCommand ? this.#commandRevision : view.revision)',
-    by: 'readRange(view, part, this.#commandRevision)',
+    file: 'packages/kontiki/src/store/machine/key-operations.ts',
+    replace: 'readRange(view, part, isCommand ? this.#state.commandRevision : view.revision)',
+    by: 'readRange(view, part, this.#state.commandRevision)',
     bug: 'a range sees the changes of a command that is only partly applied',
     overrides,
   },
@@ -185,7 +185,7 @@ const watchesOfStore = [
 const leasesOfStore = [
   {
     name: 'put-keeps-the-lease',
-    file: machine,
+    file: 'packages/kontiki/src/store/machine/key-operations.ts',
     replace: 'leaseId: leaseId ?? (current === 0 ? 0n : records.leaseId(current)),',
     by: 'leaseId: leaseId || (current === 0 ? 0n : records.leaseId(current)),',
     bug: 'a put without a lease leaves the key attached to the old one, whose end deletes it',
@@ -356,11 +356,11 @@ const apiOfEtcd = [
 export const mutantsOfTheStore = [...revisions, ...watchesOfStore, ...leasesOfStore, ...apiOfEtcd]
 
 const changeIterator = ['packages/kontiki/test/subscribers/change-iterator.test.ts']
-const storeApi = (name) => `packages/kontiki/src/store/open-store/${name}.ts`
+const storeFile = (name) => `packages/kontiki/src/store/${name}.ts`
 const ofPrograms = { programs: true }
 
 const withoutGuard = {
-  file: storeApi('locks/lock-acquisition'),
+  file: storeFile('locks/lock-acquisition'),
   replace: 'void endLeaseOnKeyLoss(this.#connection, queue, place, lease)',
   by: ';',
 }
@@ -372,11 +372,11 @@ export const mutantsOfPrograms = [
     edits: [
       withoutGuard,
       {
-        file: storeApi('locks/lock-acquisition'),
+        file: storeFile('locks/lock-acquisition'),
         replace: '.includes(null))',
         by: '.includes(-1))',
       },
-      { file: storeApi('locks/lock-queue'), replace: '!succeeded || ', by: '' },
+      { file: storeFile('locks/lock-queue'), replace: '!succeeded || ', by: '' },
     ],
     bug: 'a candidate never reads its own key again: after a deletion, a lock has two holders',
     overrides: ofPrograms,
@@ -389,7 +389,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'lost-lock-resolves',
-    file: storeApi('locks/locks'),
+    file: storeFile('locks/locks'),
     replace: 'if (seemsKept && !held.wasGoneAtRelease()) return result',
     by: 'if (true) return result',
     bug: '`lock` resolves although its key was deleted during the action',
@@ -397,7 +397,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'read-shares-an-earlier-index',
-    file: storeApi('connection/local-reads'),
+    file: storeFile('connection/local-reads'),
     replace: '        this.#nextReadIndex = null\n        this.#askForIndex(resolve)',
     by:
       '        this.#askForIndex((isCurrent) => { ' +
@@ -407,7 +407,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'list-waits-for-one-name',
-    file: storeApi('locks/lock-acquisition'),
+    file: storeFile('locks/lock-acquisition'),
     replace: 'Promise.all(turns)',
     by: 'Promise.race(turns)',
     bug: 'a list of locks runs its action as soon as it has one more of its names',
@@ -415,7 +415,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'put-if-absent-replaces',
-    file: storeApi('keys/keyspace'),
+    file: storeFile('keys/keyspace'),
     replace: '[isAbsent], [put]',
     by: '[], [put]',
     bug: '`putIfAbsent` replaces a key that exists',
@@ -423,7 +423,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'update-overwrites',
-    file: storeApi('keys/updates'),
+    file: storeFile('keys/updates'),
     replace: "[{ keys, comparison: 'equal', target: 'modRevision', operand }]",
     by: '[]',
     bug: '`update` overwrites the change of another program',
@@ -439,9 +439,9 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'key-expires-early',
-    file: 'packages/kontiki/src/store/machine/store-machine.ts',
-    replace: 'this.#commandTimestampMs + ttlMs',
-    by: 'this.#commandTimestampMs + Math.ceil(ttlMs / 2)',
+    file: 'packages/kontiki/src/store/machine/key-operations.ts',
+    replace: 'this.#state.commandTimestampMs + ttlMs',
+    by: 'this.#state.commandTimestampMs + Math.ceil(ttlMs / 2)',
     bug: 'a key ends after half of its time to live',
     overrides: ofPrograms,
   },
@@ -479,7 +479,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'watch-from-before-the-restart',
-    file: storeApi('local-connection'),
+    file: storeFile('open-store/local-connection'),
     replace: 'this.seenRevision === 0 ? super.nextRevision(signal) : this.revision + 1',
     by: 'this.revision + 1',
     bug: 'a watch that is opened before the log is applied again reports old changes as new',
@@ -496,15 +496,15 @@ export const mutantsOfPrograms = [
   {
     name: 'interval-dropped-in-silence',
     edits: [
-      { file: storeApi('tasks/every'), replace: 'timeoutMs: Infinity, ', by: '' },
-      { file: storeApi('tasks/every'), replace: "error.outcome !== 'notApplied'", by: 'false' },
+      { file: storeFile('tasks/every'), replace: 'timeoutMs: Infinity, ', by: '' },
+      { file: storeFile('tasks/every'), replace: "error.outcome !== 'notApplied'", by: 'false' },
     ],
     bug: 'an interval is recorded, the answer is lost, and there is neither a run nor an error',
     tests: ['packages/kontiki/test/tasks/attempts.test.ts'],
   },
   {
     name: 'interval-runs-twice',
-    file: storeApi('tasks/every'),
+    file: storeFile('tasks/every'),
     replace: 'const now = this.#connection.runtime.wallClock()',
     by: 'const now = this.#lastTriedSlotMs',
     bug: 'after a long wait, a later record is taken for a wrong clock: an interval runs twice',
@@ -512,7 +512,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'close-keeps-leases',
-    file: storeApi('connection/connection'),
+    file: storeFile('connection/connection'),
     replace: '!this.leases.isEmpty',
     by: 'false',
     bug: 'a lock stays taken for its time to live after its holder has closed the store',
@@ -528,7 +528,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'page-skips-longer-keys',
-    file: storeApi('connection/pages'),
+    file: storeFile('connection/pages'),
     replace: 'concatBytes([last.key, Uint8Array.of(0)])',
     by: 'concatBytes([last.key, Uint8Array.of(0xff)])',
     bug: 'after a page that ends with user/1, entries leaves out user/10',
@@ -536,7 +536,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'writes-taken-for-a-restore',
-    file: storeApi('locks/lock-queue'),
+    file: storeFile('locks/lock-queue'),
     replace: 'revisions > 200 * Math.max(elapsedMs, 1000)',
     by: 'revisions >= 3',
     bug: 'a few ordinary writes cost the waiter for a lock its place in the queue',
@@ -544,7 +544,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'batch-answers-another-transaction',
-    file: storeApi('connection/transaction-batches'),
+    file: storeFile('connection/transaction-batches'),
     replace: 'results?.[at] ??',
     by: 'results?.[0] ??',
     bug: 'all transactions of a shared entry get the result of the first',
@@ -560,7 +560,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'batch-takes-large-reads',
-    file: storeApi('connection/transaction-batches'),
+    file: storeFile('connection/transaction-batches'),
     replace: "reads === null || reads === 'unlimited'",
     by: 'reads === null',
     bug: 'a transaction behind a large result is sent again, and later calls overtake it',
@@ -568,7 +568,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'queue-ends-a-lost-claim',
-    file: storeApi('queues/endings'),
+    file: storeFile('queues/endings'),
     replace: 'when([hasValue(running, claim)], [remove',
     by: 'when([], [remove',
     bug: 'the changes of a cancelled job commit',
@@ -576,7 +576,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'queue-ignores-the-lease',
-    file: storeApi('queues/shift'),
+    file: storeFile('queues/shift'),
     replace: '[present(this.#workerKey)]',
     by: '[]',
     bug: 'a worker that was paused beyond its ttl commits its job',
@@ -584,7 +584,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'queue-claims-without-a-condition',
-    file: storeApi('queues/shift'),
+    file: storeFile('queues/shift'),
     replace: 'writtenAt(waiting, candidate.revision)',
     by: 'absent(keys.paused)',
     bug: 'two workers start the same job',
@@ -592,7 +592,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'queue-forgets-a-repeated-claim',
-    file: storeApi('queues/shift'),
+    file: storeFile('queues/shift'),
     replace: 'wasSent ||= isRepeated',
     by: '',
     bug: 'a job whose claim has lost its answer stays running for ever',
@@ -600,7 +600,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'queue-trusts-an-early-return',
-    file: storeApi('queues/attempt'),
+    file: storeFile('queues/attempt'),
     replace: 'this.#handlerChecksAbort && this.#interruption',
     by: 'false',
     bug: 'a job whose handler returns early at a shutdown counts as done',
@@ -608,7 +608,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'queue-forgets-done-ids',
-    file: storeApi('queues/queue'),
+    file: storeFile('queues/queue'),
     replace: "else conditions.push(absent(keys.of('done', id)))",
     by: '',
     bug: 'a repeated add runs a finished job again',
@@ -616,7 +616,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'queue-fills-the-store',
-    file: storeApi('queues/space'),
+    file: storeFile('queues/space'),
     replace: 'const quotaShareMax = quotaShares.jobs',
     by: 'const quotaShareMax = 1',
     bug: 'jobs fill the store, and no worker can start',
@@ -624,7 +624,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'queue-starts-a-job-early',
-    file: storeApi('queues/backlog'),
+    file: storeFile('queues/backlog'),
     replace: 'candidate.dueMs > wallClock',
     by: 'candidate.dueMs > wallClock + 100',
     bug: 'a job starts before its delay is over',
@@ -632,7 +632,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'queue-grants-another-attempt',
-    file: storeApi('queues/endings'),
+    file: storeFile('queues/endings'),
     replace: 'attempt + 1 >= attempts',
     by: 'attempt >= attempts',
     bug: 'a job starts once more than its attempts allow',
@@ -640,7 +640,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'queue-keeps-a-restored-claim',
-    file: storeApi('queues/recovery'),
+    file: storeFile('queues/recovery'),
     replace: 'if (hasEnded(claim.value))',
     by: 'if (false)',
     bug: 'after a restore, a job stays running until its old worker stops',
@@ -648,7 +648,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'queue-reads-one-page',
-    file: storeApi('queues/lane'),
+    file: storeFile('queues/lane'),
     replace: '= more ?',
     by: '= false ?',
     bug: 'a worker never sees the waiting jobs after its first page',
@@ -656,7 +656,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'spare-lease-counts-from-the-answer',
-    file: storeApi('connection/leases'),
+    file: storeFile('connection/leases'),
     replace: 'grant.renewedAt = sentAt',
     by: 'grant.renewedAt = this.#clock.now()',
     bug: 'a spare lease counts from the answer to its renewal',
@@ -664,7 +664,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'put-times-out-at-once',
-    file: storeApi('connection/batched-writes'),
+    file: storeFile('connection/batched-writes'),
     replace: 'await this.#sender.client.propose(command, asCheap(settings))',
     by: 'await this.#sender.client.propose(command, { ...settings, timeoutMs: 4 })',
     bug: 'a put fails with TIMEOUT in a healthy cluster',
@@ -672,7 +672,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'queue-repeats-a-refused-result',
-    file: storeApi('queues/endings'),
+    file: storeFile('queues/endings'),
     replace: 'new PermanentError(problem, { cause })',
     by: 'new Error(problem, { cause })',
     bug: 'a job whose result is refused runs again',
@@ -680,7 +680,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'queue-robs-a-living-worker',
-    file: storeApi('queues/recovery'),
+    file: storeFile('queues/recovery'),
     replace: 'if (hasEnded(claim.value))',
     by: 'if (true)',
     bug: 'a recovery takes the jobs of living workers',
@@ -688,7 +688,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'iterator-drops-later-calls',
-    file: storeApi('watches/change-iterator'),
+    file: storeFile('watches/change-iterator'),
     replace: 'this.#laterCalls ??= new Fifo()',
     by: 'this.#laterCalls = new Fifo()',
     bug: 'of three concurrent calls of next, the second never settles',
@@ -696,7 +696,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'iterator-keeps-its-reader',
-    file: storeApi('watches/change-iterator'),
+    file: storeFile('watches/change-iterator'),
     replace: '    this.#reader?.end(consumerHasLeft)\n',
     by: '',
     bug: 'a watch stays open after its loop has ended',
@@ -704,7 +704,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'iterator-keeps-searching-its-start',
-    file: storeApi('watches/change-iterator'),
+    file: storeFile('watches/change-iterator'),
     replace: '    this.#work?.abort(consumerHasLeft)\n',
     by: '',
     bug: 'return waits for a cluster that does not answer',
@@ -712,7 +712,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'iterator-repeats-its-error',
-    file: storeApi('watches/change-iterator'),
+    file: storeFile('watches/change-iterator'),
     replace: 'if (this.#isDone) this.#finishCalls()',
     by: '',
     bug: 'each waiting call rejects, although a generator throws only once',
@@ -720,7 +720,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'iterator-ignores-a-restore',
-    file: storeApi('watches/change-iterator'),
+    file: storeFile('watches/change-iterator'),
     replace: '[connection.closed, signal, history]',
     by: '[connection.closed, signal]',
     bug: 'an unread watch uses its revision in a restored cluster, and misses changes',
@@ -728,7 +728,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'iterator-keeps-the-former-history',
-    file: storeApi('watches/change-iterator'),
+    file: storeFile('watches/change-iterator'),
     replace: '      unopened.history = connection.history\n',
     by: '',
     bug: 'a watch fails although its start revision is from the restored cluster',

@@ -74,7 +74,7 @@ describe('a mistake is reported with its rule', () => {
       'R13',
     ],
     [
-      'legacy-answers-credited-in-full',
+      'course-answers-credited-in-full',
       'an answer to a heartbeat does not acknowledge later entries',
       'C8',
     ],

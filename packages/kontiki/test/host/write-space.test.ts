@@ -8,16 +8,17 @@ import { Ledgers } from '../api/simulated-ledgers.ts'
 /** The leader a, whose followers b and c lack its last entry. */
 function leader() {
   const voters = ['a', 'b', 'c']
-  const peers = ['b', 'c'].map((id) => ({ id, diskIsFull: false, matchIndex: 1 }))
+  const peers = ['b', 'c'].map((id) => ({ id, health: { diskIsFull: false }, matchIndex: 1 }))
   const role = { kind: 'leader', peers: new Map(peers.map((peer) => [peer.id, peer])) }
   const state = { id: 'a', role, log: { lastIndex: 2 }, configuration: configuration(voters) }
-  const status = { id: 'a', role: 'leader', voters, peers, missingMembers: [] as string[] }
-  const member = { id: 'a', replica: { state, lacksSpace: false, status: () => status } }
+  const status = { id: 'a', role: 'leader', voters, missingMembers: [] as string[] }
+  const statusNow = () => ({ ...status, peers: peers.map((peer) => ({ ...peer, ...peer.health })) })
+  const member = { id: 'a', replica: { state, lacksSpace: false, status: statusNow } }
   const warnings: string[] = []
   const space = new WriteSpace({ member, warn: (code: string) => warnings.push(code) } as never)
   /** Returns what a few checks find while these disks are full, and these members are down. */
   return (full: string, down: string) => {
-    for (const peer of peers) peer.diskIsFull = full.includes(peer.id)
+    for (const peer of peers) peer.health.diskIsFull = full.includes(peer.id)
     status.missingMembers = [...down]
     for (let second = 0; second < 3; second++) space.check()
     const refuses = space.refuses(clientRequest(1, 0, 0, 0, Uint8Array.of(1)), () => {})

@@ -207,6 +207,6 @@ describe('a leader of servers with full disks', () => {
     const fullAnswer = { ...accepted(first as AppendEntriesRequest), diskIsFull: true }
     bench.receive(accepted(second as AppendEntriesRequest), fullAnswer)
     const { role } = bench.state
-    expect(role.kind === 'leader' && role.peers.get('s2')?.diskIsFull).toBe(false)
+    expect(role.kind === 'leader' && role.peers.get('s2')?.health.diskIsFull).toBe(false)
   })
 })

@@ -154,7 +154,7 @@ describe('a stalled state machine', () => {
       state.options = { ...state.options, tolerateSlowDisks: false }
     if (leader.state.role.kind === 'leader') {
       cluster.run(10)
-      for (const peer of leader.state.role.peers.values()) peer.condition = null
+      for (const peer of leader.state.role.peers.values()) peer.health.condition = null
     }
     slowDown(leader, Infinity)
     leader.propose('x')

@@ -80,5 +80,5 @@ it("a lost heartbeat does not count into the time of a follower's save", () => {
   answer().wake().takeSent('appendEntriesRequest')
   bench.elapse(3).propose('x').elapse(2)
   answer()
-  expect((bench.state.role as Leader).peers.get('s2')?.saveMs).toBe(2)
+  expect((bench.state.role as Leader).peers.get('s2')?.health.saveMs).toBe(2)
 })

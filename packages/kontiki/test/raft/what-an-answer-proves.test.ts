@@ -6,8 +6,8 @@ import { expect, test } from 'vitest'
 import { Random } from '../../src/base/random.ts'
 import {
   type AppendEntriesRequest,
+  CourseCredit,
   type Effects,
-  LegacyCredit,
   type Message,
   Raft,
   requestVoteResponse,
@@ -80,7 +80,7 @@ test('a refusal without a hint that leaves nothing to try waits for the next hea
 })
 
 test('more successes without a request id than requests are no credit for later ones', () => {
-  const credit = new LegacyCredit()
+  const credit = new CourseCredit()
   credit.sent(1)
   for (let i = 0; i < 3; i++) expect(credit.succeeded()).toBe(1)
   credit.sent(100)

@@ -275,7 +275,7 @@ describe('a transfer', () => {
     world.run(100)
     const { role } = leader.replica.state
     const peer = role.kind === 'leader' ? role.peers.get(full.id) : undefined
-    if (peer !== undefined) peer.diskIsFull = true
+    if (peer !== undefined) peer.health.diskIsFull = true
     const asked = ask(world, leader, { kind: 'transfer', to: full.id })
     expect(answerOf(asked)).toEqual({
       kind: 'refused',

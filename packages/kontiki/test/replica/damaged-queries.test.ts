@@ -13,8 +13,8 @@ test.each([
     return true
   }
   const state = { configurations: { newest: { voters } } }
-  const currency = { copy: 'current' }
-  const parts = { server: { state }, currency, machine: { queryLater }, options: {} }
+  const catchUp = { copy: 'current' }
+  const parts = { server: { state }, catchUp, machine: { queryLater }, options: {} }
   const reply = vi.fn()
   new QueryService(parts as never).ask(clientQueryRequest(1, 'stale', Uint8Array.of(1)), reply)
   expect(reply.mock.calls).toMatchObject([[{ status, message: 'the cause' }]])

@@ -30,7 +30,7 @@ function setUp(): () => string[] {
         return query
       },
     },
-    currency: { copy: 'current' },
+    catchUp: { copy: 'current' },
     clock: { now: () => now },
     nextId: () => ++lastId,
     refusals: new RefusalResponses({ state }, () => ''),

@@ -41,7 +41,7 @@ test.each([
     const service = new QueryService({
       ...{ server: { state }, machine: { query: () => Uint8Array.of() } },
       ...{
-        currency: { copy: 'current' },
+        catchUp: { copy: 'current' },
         waitsForSnapshot: () => waits,
         options: serviceOptions({}),
       },

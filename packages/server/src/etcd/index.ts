@@ -112,7 +112,7 @@ const defaultProgressMs = 10 * 60 * 1000
 /** The default limit of calls per connection. It is high: jetcd uses one call for each watch. */
 const defaultCallsMax = 65_536
 
-const currencyPollMs = 20
+const catchUpPollMs = 20
 
 /** How far a message may exceed the request limit before it is rejected without being read. */
 const messageOverheadBytes = 512 * 1024
@@ -216,7 +216,7 @@ export function methodsOf(etcd: EtcdBackend, settings: EtcdSettings): Methods {
 
 /** Resolves with true once the member is current, or with false if it closes first. */
 async function becomesCurrent(member: RunningStore): Promise<boolean> {
-  while (!member.closed.aborted && member.copy !== 'current') await delay(currencyPollMs)
+  while (!member.closed.aborted && member.copy !== 'current') await delay(catchUpPollMs)
   return !member.closed.aborted
 }
 

@@ -79,8 +79,8 @@ export class MemberProgress {
       return inLog('applying the log', lastApplied)
     }
     for (const peer of role.kind === 'leader' ? role.peers.values() : []) {
-      const { id, install, matchIndex, contactAt } = peer
-      if (now > contactAt + options.electionTimeoutMaxMs) continue
+      const { id, install, matchIndex, contact } = peer
+      if (now > contact.at + options.electionTimeoutMaxMs) continue
       if (install !== null && install.offset > 0) {
         const step = `sending the snapshot to ${id}`
         return { step, doneBytes: install.offset, totalBytes: install.snapshot.size }

@@ -20,7 +20,7 @@ test('each long step is logged, and only a slow start opens the early probes', (
     }
   }
   const leading = (peer: object) => {
-    const peers = new Map([['b', { id: 'b', contactAt: 0, install: null, ...peer }]])
+    const peers = new Map([['b', { id: 'b', contact: { at: 0 }, install: null, ...peer }]])
     return { role: { kind: 'leader', peers } }
   }
   now = 1000
@@ -32,7 +32,7 @@ test('each long step is logged, and only a slow start opens the early probes', (
   look({ receiving: { snapshot, bytesStored: 24 * mebi } })
   look(leading({ install: { snapshot, offset: 32 * mebi } }))
   look(leading({ matchIndex: 50 }))
-  look(leading({ id: 'down', matchIndex: 60, contactAt: -1000 }))
+  look(leading({ id: 'down', matchIndex: 60, contact: { at: -1000 } }))
   expect(lines.map((line) => line.replace(/ of .*/, ''))).toEqual([
     'checking the log: 10%',
     'applying the log: 20%',

@@ -46,7 +46,7 @@ export function shareServer(
   listenersByServer.set(server, workers.accept)
   hostsByServer.set(server, server.host)
   server.on('leader', () => queueMicrotask(() => workers.report()))
-  server.host.currencyListeners.add(() => workers.report())
+  server.host.catchUpListeners.add(() => workers.report())
   server.on('closed', () => workers.release())
   if (dataDir === null) return
   const [path, link] = [resolve(dataDir), linkTo(server)]
@@ -68,8 +68,8 @@ export function sharedServerListener(server: object): Listener {
 }
 
 /** Calls `listener` when a shared server has become current, or has ceased to be. */
-export function onCurrencyChange(server: object, listener: () => void): void {
-  hostsByServer.get(server)?.currencyListeners.add(listener)
+export function onCatchUpChange(server: object, listener: () => void): void {
+  hostsByServer.get(server)?.catchUpListeners.add(listener)
 }
 
 /** Returns a link to a shared server of this thread. */

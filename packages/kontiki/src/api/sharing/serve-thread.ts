@@ -2,7 +2,7 @@
 import { type MessagePort, parentPort } from 'node:worker_threads'
 import type { ServerEvents } from '../../cluster/host/index.ts'
 import type { Sharing } from '../../cluster/worker-link/index.ts'
-import { onCurrencyChange, sharedServerListener } from './directory-holder.ts'
+import { onCatchUpChange, sharedServerListener } from './directory-holder.ts'
 import type { OwnMember } from './remote-server.ts'
 import {
   type CallAnswer,
@@ -56,7 +56,7 @@ export function serveThread<Settings, Call extends string>(open: OpenMember<Sett
       const report = (): void => post('status', member.server.status())
       setInterval(report, statusEveryMs).unref()
       server.on('leader', () => queueMicrotask(report))
-      onCurrencyChange(server, report)
+      onCatchUpChange(server, report)
       return [server.address, server.status(), member.initial]
     },
     // The name by which a program of release 0.10.0 opens a member with state machines.

@@ -117,7 +117,7 @@ export class AutopilotRunner {
       view,
       incarnationOf: (id) => incarnationOf(leader.state.configuration, id),
       awaitedMs: (id) => now - (this.#silentSince.get(id) ?? now),
-      hasFullDisk: (id) => role.kind === 'leader' && role.peers.get(id)?.diskIsFull === true,
+      hasFullDisk: (id) => role.kind === 'leader' && role.peers.get(id)?.health.diskIsFull === true,
     }
   }
 }

@@ -63,7 +63,7 @@ export class Host {
   /** The worker processes that share this server; null if no other process can use it. */
   workers: HostWorkers | null = null
   /** Called soon after the member has become current, or has ceased to be. */
-  readonly currencyListeners: Set<() => void> = new Set()
+  readonly catchUpListeners: Set<() => void> = new Set()
   readonly #parts: HostParts
   readonly #forwarding: Forwarding
   readonly #warnings: Warnings
@@ -269,9 +269,9 @@ export class Host {
         // The client may send a command, which must not reach the core during one of its steps.
         defer(() => this.#followLeader())
       },
-      currencyChanged: () => {
+      catchUpChanged: () => {
         defer(() => {
-          for (const listener of this.currencyListeners) listener()
+          for (const listener of this.catchUpListeners) listener()
         })
       },
       offered: (receipts, term) => this.#forwarding.offered(receipts, term),

@@ -11,7 +11,7 @@ export function missingMembersOf(member: ClusterMember, now: Milliseconds): Serv
   return serversOf(configuration).filter((id) => {
     if (id === member.id) return false
     const peer = role.kind === 'leader' ? role.peers.get(id) : undefined
-    const isSilent = peer !== undefined && now > peer.contactAt + options.electionTimeoutMaxMs
+    const isSilent = peer !== undefined && now > peer.contact.at + options.electionTimeoutMaxMs
     return isSilent || member.transport.connectedAs(id) === null
   })
 }

@@ -86,7 +86,7 @@ export class WriteSpace {
   #checkAsLeader(replica: Replica): string | null {
     const { role, log, configuration, diskIsFull, machineIsStalled } = replica.state
     const full =
-      role.kind === 'leader' ? [...role.peers.values()].filter((one) => one.diskIsFull) : []
+      role.kind === 'leader' ? [...role.peers.values()].filter((one) => one.health.diskIsFull) : []
     // A full peer counts for the majority as long as its reserve takes new entries.
     const stuck = full.filter((one) => this.#fullPeers.get(one.id) === one.matchIndex)
     const behind = full.filter((one) => one.matchIndex < log.lastIndex)

@@ -136,7 +136,7 @@ export class ClusterMember {
 
   /** How far this member's copy of the state can be used. */
   get copy(): CopyState {
-    if (this.replica !== null) return this.replica.currency.copy
+    if (this.replica !== null) return this.replica.catchUp.copy
     // A cluster that does not exist yet, and is not restored from a backup, really is empty.
     const { standing, hasMetCluster } = this.#identity
     const isRestored = this.#skip.isDue || this.#skip.backup !== null
@@ -147,7 +147,7 @@ export class ClusterMember {
   get whyNotCurrent(): string | null {
     if (this.copy === 'current') return null
     const waiting = this.#identity.waiting ?? this.#repairs.waitingLine
-    return waiting ?? this.replica?.currency.problem ?? `server ${this.id} has not loaded its data`
+    return waiting ?? this.replica?.catchUp.problem ?? `server ${this.id} has not loaded its data`
   }
 
   /** Connects to the other servers, and participates in the cluster as soon as possible. */

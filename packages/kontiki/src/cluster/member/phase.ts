@@ -34,7 +34,7 @@ export class MemberPhase {
   enter(next: Phase): void {
     const { kind } = this.#current
     assert(transitions[kind].includes(next.kind), `a ${kind} member may become ${next.kind}`)
-    if (next.kind === 'outdated' || next.kind === 'damaged') this.replica?.currency.lostData()
+    if (next.kind === 'outdated' || next.kind === 'damaged') this.replica?.catchUp.lostData()
     this.#current = next
   }
 

@@ -7,10 +7,11 @@
 import { assert } from '../../base/assert.ts'
 import { recordTerm } from './acknowledged.ts'
 import { recordDelay } from './adaptive-timeout.ts'
-import { appendToLog, isUnreadable, truncateLog } from './configuration-history.ts'
+import { isUnreadable } from './configuration-history.ts'
 import { mayAcknowledgeNow, reserveDiskRoom } from './disk.ts'
 import { resetElectionTimer } from './election-timer.ts'
 import { withHealthReport } from './impairment.ts'
+import { appendToLog, truncateLog } from './log-changes.ts'
 import {
   type AppendEntriesRequest,
   appendEntriesAccepted,

@@ -4,19 +4,8 @@
  */
 
 import { assert } from '../../base/assert.ts'
-import {
-  type Configuration,
-  emptyConfiguration,
-  isMember,
-  isNamedIn,
-  isVoter,
-} from './configuration.ts'
+import { type Configuration, emptyConfiguration, isMember, isNamedIn } from './configuration.ts'
 import { decodeConfiguration } from './configuration-codec.ts'
-import { isRebuilding } from './election.ts'
-import { reportLossByTruncation } from './lost-entries.ts'
-import { syncPeers } from './membership.ts'
-import { notice } from './outbox.ts'
-import type { RaftState } from './state.ts'
 import type { Entry, LogIndex, ServerId } from './types.ts'
 
 interface HistoryItem {
@@ -128,79 +117,7 @@ export function configurationHistoryOf(
   return history
 }
 
-/*
- * Changes to the log that may change the configuration. A new configuration applies as soon as its
- * entry is in the log (§4.1). These functions run on every server; the leader's decisions are in
- * membership.ts.
- */
-
-/** Appends an entry to the log. If it is a configuration, it applies from now on. */
-export function appendToLog(raft: RaftState, entry: Entry): void {
-  raft.log.append(entry)
-  if (entry.kind !== 'configuration') return
-  raft.configurations.appended(entry)
-  applyConfiguration(raft)
-}
-
-/** Deletes the entries from `from` on, and returns to the newest configuration before them. */
-export function truncateLog(raft: RaftState, from: LogIndex): void {
-  reportLossByTruncation(raft, from)
-  raft.log.truncateSuffix(from)
-  raft.outbox.truncated(from)
-  raft.durableIndex = Math.min(raft.durableIndex, from - 1)
-  if (raft.configurations.truncated(from)) applyConfiguration(raft)
-}
-
-/** Applies the newest configuration of the history. Also called after installing a snapshot. */
-export function applyConfiguration(raft: RaftState): void {
-  raft.configuration = raft.configurations.newest
-  // A new server lacks at least the last entry, which adds it, so replication starts there.
-  if (raft.role.kind === 'leader') syncPeers(raft, raft.role, raft.log.lastIndex)
-  notice(raft, {
-    kind: 'configurationAdopted',
-    index: raft.configurations.newestIndex,
-    configuration: raft.configuration,
-  })
-}
-
 /** Whether the entry is of kind `configuration`, but cannot be decoded as one. */
 export function isUnreadable(entry: Entry): boolean {
   return entry.kind === 'configuration' && decodeConfiguration(entry.command) === null
-}
-
-/**
- * Whether the server may start an election. A voter may. A voter that is being removed may too,
- * until it knows that its removal is committed (§4.2.2): the removal entry may be on no other disk,
- * and then no other server can win. Its own vote does not count. Learners, removed servers, servers
- * without a configuration, and servers that have lost their log (election.ts) may not. Nor may a
- * new server with a former voter's name while it copies the old entries: the former voter may have
- * been a majority by itself.
- */
-export function mayCampaign(raft: RaftState): boolean {
-  const { id, incarnation, configuration, configurations, commitIndex } = raft
-  if (isRebuilding(raft)) return false
-  if (isVoter(configuration, id)) return isNamedIn(configuration, id, incarnation)
-  const { previous, newestIndex } = configurations
-  if (newestIndex <= commitIndex || previous === null) return false
-  return isVoter(previous, id) && isNamedIn(previous, id, incarnation)
-}
-
-/**
- * Reports once that the newest configuration is committed, and whether it has added or removed this
- * server. A server that returns under its old name with an empty directory receives entries about
- * the former server of that name, which do not apply to it.
- */
-export function reportCommittedConfiguration(raft: RaftState): void {
-  const { configurations, commitIndex, configuration, id, incarnation } = raft
-  const index = configurations.newestIndex
-  if (index > commitIndex || index <= raft.reportedConfigurationIndex) return
-  raft.reportedConfigurationIndex = index
-  notice(raft, { kind: 'configurationCommitted', index, configuration })
-  const { previous } = configurations
-  const before = previous !== null && isNamedIn(previous, id, incarnation)
-  const isIn = isNamedIn(configuration, id, incarnation)
-  const isNew = !raft.wasMember || (previous !== null && !before)
-  raft.wasMember ||= before || isIn
-  if (before && !isMember(configuration, id)) notice(raft, { kind: 'removed', index })
-  if (isNew && isIn) notice(raft, { kind: 'added', index })
 }

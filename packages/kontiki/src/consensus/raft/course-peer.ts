@@ -8,7 +8,7 @@ import { notice } from './outbox.ts'
 import type { Peer } from './peer.ts'
 import { sendAppendEntries } from './replication.ts'
 import type { RaftState } from './state.ts'
-import type { LogIndex } from './types.ts'
+import type { LogIndex, Milliseconds } from './types.ts'
 
 /** After this many consecutive refusals of acknowledged entries, a peer's log counts as lost. */
 const refusalsAtMatchMax = 3
@@ -16,22 +16,39 @@ const refusalsAtMatchMax = 3
 /** A peer counts as silent after this many requests without an answer. */
 const silentAfterRequests = 2
 
+/** What the leader remembers in place of the request ids that such a peer does not echo. */
+export class CourseReplication {
+  /** Requests sent since the peer last answered. */
+  unanswered = 0
+  /** The last log index of the latest request. */
+  latestCover: LogIndex = 0
+  /** When the latest request was sent. */
+  latestSentAt: Milliseconds = Number.NEGATIVE_INFINITY
+  /** Whether the latest request was a `courseHeartbeat`, whose answer must not move nextIndex. */
+  latestWasHeartbeat = false
+  /** How far the next refusal moves nextIndex back. Doubles each time. */
+  backUpStep = 1
+  /** Consecutive refusals of acknowledged entries. */
+  refusalsAtMatch = 0
+  readonly credit: CourseCredit = new CourseCredit()
+}
+
 /**
  * Whether to send a request now. Only one is on its way at a time. Requests continue until the
  * whole log is acknowledged, since each success can raise matchIndex.
  */
-export function wantsLegacyRequest(raft: RaftState, peer: Peer): boolean {
+export function wantsCourseRequest(raft: RaftState, peer: Peer): boolean {
   return !peer.probing && peer.matchIndex < raft.log.lastIndex
 }
 
 /**
- * Whether to skip a legacy peer's heartbeat, because it was sent a request within half an interval.
+ * Whether to skip a course peer's heartbeat, because it was sent a request within half an interval.
  * This also limits the requests in flight: under constant load each answer causes another request,
  * so each extra heartbeat would permanently add one more.
  */
 export function wasSentRecently(raft: RaftState, peer: Peer): boolean {
   if (peer.echoes !== false) return false
-  return raft.now - peer.latestSentAt < raft.options.heartbeatIntervalMs / 2
+  return raft.now - peer.course.latestSentAt < raft.options.heartbeatIntervalMs / 2
 }
 
 /**
@@ -39,32 +56,33 @@ export function wasSentRecently(raft: RaftState, peer: Peer): boolean {
  * would accumulate requests with a low `cover` (defined below), and each of them would cost one
  * more answer before matchIndex can rise. Returns false if a normal heartbeat should be sent.
  */
-export function legacyHeartbeat(raft: RaftState, peer: Peer): boolean {
-  if (peer.unanswered < silentAfterRequests || peer.nextIndex > raft.log.lastIndex) return false
+export function courseHeartbeat(raft: RaftState, peer: Peer): boolean {
+  if (peer.course.unanswered < silentAfterRequests || peer.nextIndex > raft.log.lastIndex)
+    return false
   sendAppendEntries(raft, peer, raft.log.lastIndex, [])
-  peer.latestWasHeartbeat = true
+  peer.course.latestWasHeartbeat = true
   peer.probing = true
   return true
 }
 
 /** Handles an answer without a request id. It is not known which request it answers. */
-export function handleLegacyResponse(raft: RaftState, peer: Peer, success: boolean): void {
+export function handleCourseResponse(raft: RaftState, peer: Peer, success: boolean): void {
   if (peer.echoes === true) return // A late answer from a peer that now echoes ids.
   peer.echoes = false
   peer.streaming = false
   peer.probing = false
   // The send time is unknown, so the answer counts as contact, but does not extend a lease.
-  peer.contactAt = raft.now
+  peer.contact.at = raft.now
   if (success) {
     // Only a success confirms reads. A refusal may answer a request of an earlier term, which this
     // leader has not counted. If there are more successes than requests, some were duplicates.
-    if (peer.answeredThrough < peer.nextRequestId - 1) peer.answeredThrough += 1
-    peer.backUpStep = 1
-    peer.refusalsAtMatch = 0
-    peer.matched(peer.credit.succeeded(), peer.nextRequestId)
+    if (peer.requests.answeredThrough < peer.requests.nextId - 1) peer.requests.answeredThrough += 1
+    peer.course.backUpStep = 1
+    peer.course.refusalsAtMatch = 0
+    peer.matched(peer.course.credit.succeeded(), peer.requests.nextId)
     // This is probably the answer to the latest request. If not, the next request is refused.
-    peer.skipTo(peer.latestWasHeartbeat ? peer.nextIndex : peer.latestCover + 1)
-  } else if (!peer.latestWasHeartbeat) {
+    peer.skipTo(peer.course.latestWasHeartbeat ? peer.nextIndex : peer.course.latestCover + 1)
+  } else if (!peer.course.latestWasHeartbeat) {
     backUp(raft, peer)
   }
 }
@@ -76,8 +94,8 @@ export function handleLegacyResponse(raft: RaftState, peer: Peer, success: boole
  */
 function backUp(raft: RaftState, peer: Peer): void {
   if (peer.nextIndex <= peer.matchIndex + 1 && !peer.forgetful) {
-    peer.refusalsAtMatch += 1
-    if (peer.refusalsAtMatch < refusalsAtMatchMax || peer.matchIndex === 0) {
+    peer.course.refusalsAtMatch += 1
+    if (peer.course.refusalsAtMatch < refusalsAtMatchMax || peer.matchIndex === 0) {
       // nextIndex cannot go lower. Wait for the next heartbeat before asking again.
       peer.probing = true
       return
@@ -86,8 +104,8 @@ function backUp(raft: RaftState, peer: Peer): void {
     notice(raft, { kind: 'forgetfulPeer', peer: peer.id, matchIndex: peer.matchIndex })
   }
   const floor = peer.forgetful ? 1 : peer.matchIndex + 1
-  peer.probeFrom(Math.max(floor, peer.nextIndex - peer.backUpStep))
-  peer.backUpStep *= 2
+  peer.probeFrom(Math.max(floor, peer.nextIndex - peer.course.backUpStep))
+  peer.course.backUpStep *= 2
 }
 
 /*
@@ -118,7 +136,7 @@ function backUp(raft: RaftState, peer: Peer): void {
 const coversMax = 4096
 
 /** Derives a safe matchIndex for a peer without request ids, by counting its successes. */
-export class LegacyCredit {
+export class CourseCredit {
   /** The distinct end indexes (covers) of the requests beyond `#provenIndex`, ascending. */
   readonly #covers: LogIndex[] = []
   readonly #requestCounts: number[] = []

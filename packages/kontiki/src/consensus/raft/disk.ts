@@ -116,8 +116,8 @@ function restartTimerAfterVoteSaved(raft: RaftState, saveMs: Milliseconds): void
 /** Whether the peer's disk is ahead of the leader's disk, and saves much faster. */
 export function hasFasterDisk(raft: RaftState, peer: Peer): boolean {
   if (peer.heldIndex <= raft.durableIndex) return false
-  const unsavedSince = peer.sentAtOf(peer.matchIndex + 1) ?? raft.now
-  const peerMs = Math.max(peer.saveMs, raft.now - unsavedSince)
+  const unsavedSince = peer.inflight.sentAtOf(peer.matchIndex + 1) ?? raft.now
+  const peerMs = Math.max(peer.health.saveMs, raft.now - unsavedSince)
   return peerMs < fasterDiskRatio * (raft.now - diskBusySince(raft))
 }
 
@@ -144,10 +144,10 @@ export function handleDiskSpace(raft: RaftState, { isFull, roomBytes }: DiskSpac
 export function hasRoomToPropose(raft: RaftState, { peers }: Leader): boolean {
   if (raft.diskIsFull) return false
   let isAnyFull = false
-  for (const peer of peers.values()) if (peer.diskIsFull) isAnyFull = true
+  for (const peer of peers.values()) if (peer.health.diskIsFull) isAnyFull = true
   if (!isAnyFull) return true
   const withRoom = new Set<ServerId>([raft.id])
-  for (const peer of peers.values()) if (!peer.diskIsFull) withRoom.add(peer.id)
+  for (const peer of peers.values()) if (!peer.health.diskIsFull) withRoom.add(peer.id)
   return hasQuorum(raft.configuration, withRoom)
 }
 
@@ -163,6 +163,6 @@ export function reserveDiskRoom(raft: RaftState, entries: readonly Entry[]): boo
 
 /** Whether the peer answers, and has reported in this term that its disk has room. */
 export function isKnownToHaveRoom(raft: RaftState, peer: Peer): boolean {
-  if (peer.diskIsFull || peer.echoes !== true) return false
-  return raft.now < peer.provenContactAt + raft.options.electionTimeoutMaxMs
+  if (peer.health.diskIsFull || peer.echoes !== true) return false
+  return raft.now < peer.contact.provenAt + raft.options.electionTimeoutMaxMs
 }

@@ -6,8 +6,7 @@
 import { assert } from '../../base/assert.ts'
 import { recordTerm } from './acknowledged.ts'
 import { leaderSilenceMaxMs, recordDelay } from './adaptive-timeout.ts'
-import { isVoter, votersOf } from './configuration.ts'
-import { mayCampaign } from './configuration-history.ts'
+import { isNamedIn, isVoter, votersOf } from './configuration.ts'
 import { diskIsStalled, isSavingTerm } from './disk.ts'
 import type { RoleChangeReason } from './effects.ts'
 import { resetElectionTimer, shortenElectionTimer } from './election-timer.ts'
@@ -294,4 +293,21 @@ export function isRebuilding({
   rebuildTerm,
 }: Pick<RaftState, 'log' | 'rebuildTerm'>): boolean {
   return log.lastTerm < rebuildTerm
+}
+
+/**
+ * Whether the server may start an election. A voter may. A voter that is being removed may too,
+ * until it knows that its removal is committed (§4.2.2): the removal entry may be on no other disk,
+ * and then no other server can win. Its own vote does not count. Learners, removed servers, servers
+ * without a configuration, and servers that have lost their log may not. Nor may a
+ * new server with a former voter's name while it copies the old entries: the former voter may have
+ * been a majority by itself.
+ */
+export function mayCampaign(raft: RaftState): boolean {
+  const { id, incarnation, configuration, configurations, commitIndex } = raft
+  if (isRebuilding(raft)) return false
+  if (isVoter(configuration, id)) return isNamedIn(configuration, id, incarnation)
+  const { previous, newestIndex } = configurations
+  if (newestIndex <= commitIndex || previous === null) return false
+  return isVoter(previous, id) && isNamedIn(previous, id, incarnation)
 }

@@ -114,7 +114,7 @@ export function withHealthReport(
 export function recordPeerHealth({ role }: RaftState, response: AppendEntriesResponse): void {
   if (response.condition === undefined || role.kind !== 'leader') return
   const peer = role.peers.get(response.from)
-  if (peer !== undefined) peer.condition = response.condition
+  if (peer !== undefined) peer.health.condition = response.condition
 }
 
 /** Records how soon a healthy peer applied the leader's backlog. Called once per batch. */
@@ -151,12 +151,12 @@ export function pausesTooOften(raft: RaftState): boolean {
 /** Whether the peer is healthy, and has applied the entries that the leader has not applied yet. */
 export function hasAppliedBacklog(raft: RaftState, peer: Peer): boolean {
   const goalIndex = raft.applyBacklog?.goalIndex ?? 0
-  return isFit(raft, peer) && (peer.condition?.lastApplied ?? 0) >= goalIndex
+  return isFit(raft, peer) && (peer.health.condition?.lastApplied ?? 0) >= goalIndex
 }
 
 /** Whether the peer has reported that it is not impaired, and that its disk has room. */
 export function isFit(raft: RaftState, peer: Peer): boolean {
-  return peer.condition?.isImpaired === false && isKnownToHaveRoom(raft, peer)
+  return peer.health.condition?.isImpaired === false && isKnownToHaveRoom(raft, peer)
 }
 
 function isInCooldown({ now, tookOverAt }: RaftState): boolean {

@@ -29,7 +29,7 @@ export {
   encodeConfiguration,
 } from './configuration-codec.ts'
 export { ConfigurationHistory } from './configuration-history.ts'
-export { LegacyCredit } from './course-peer.ts'
+export { CourseCredit } from './course-peer.ts'
 export {
   describeConfiguration,
   describeEntry,
@@ -53,6 +53,7 @@ export type {
   TransferAnswer,
 } from './effects.ts'
 export { isRebuilding } from './election.ts'
+export { InflightWindow } from './inflight.ts'
 export {
   type Arriving,
   type ChangeMembership,

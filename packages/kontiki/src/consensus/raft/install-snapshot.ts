@@ -6,8 +6,8 @@
  */
 import { assert } from '../../base/assert.ts'
 import { followLeader, learnCommitIndex } from './append-entries.ts'
-import { applyConfiguration } from './configuration-history.ts'
 import type { ChunkRead, ChunkStored } from './input.ts'
+import { applyConfiguration } from './log-changes.ts'
 import { reportLossBySnapshot } from './lost-entries.ts'
 import {
   appendEntriesObsolete,
@@ -93,7 +93,7 @@ function beginInstall({ snapshot, now, options }: RaftState, peer: Peer): Instal
     askedAt: now,
     sent: [],
     isStreaming: false,
-    hasAnswered: now < peer.provenContactAt + options.electionTimeoutMaxMs,
+    hasAnswered: now < peer.contact.provenAt + options.electionTimeoutMaxMs,
     heardAt: now,
     retryMs: options.electionTimeoutMinMs,
     progressAt: now,
@@ -131,7 +131,7 @@ export function retryInstall(raft: RaftState, peer: Peer): void {
 function answerTimeoutMs(raft: RaftState, peer: Peer, install: Install): Milliseconds {
   const [oldest] = install.sent
   if (oldest === undefined) return Number.POSITIVE_INFINITY
-  if (peer.answeredThrough <= oldest.requestId) return install.retryMs
+  if (peer.requests.answeredThrough <= oldest.requestId) return install.retryMs
   return Math.min(install.retryMs, retryTimeoutsMax * raft.configured.electionTimeoutMinMs)
 }
 
@@ -182,11 +182,11 @@ export function chunkRead(raft: RaftState, read: ChunkRead): void {
   const { snapshot, nextOffset: offset } = install
   const end = offset + read.data.length
   assert(end <= snapshot.size, 'a chunk ends inside its snapshot')
-  const requestId = peer.nextRequestId++
+  const requestId = peer.requests.nextId++
   if (install.sent.length === 0) install.heardAt = raft.now
   install.sent.push({ requestId, end, sentAt: raft.now })
   install.nextOffset = end
-  peer.unanswered += 1
+  peer.course.unanswered += 1
   const { id, currentTerm } = raft
   const { data, checksum } = read
   sendNow(
@@ -206,7 +206,7 @@ export function handleInstallSnapshotResponse(
   const peer = role.peers.get(response.from)
   assert(peer !== undefined, 'only answers of peers are handled')
   const { requestId, matchIndex, bytesStored } = response
-  if (requestId < peer.firstRequestId) return
+  if (requestId < peer.requests.firstId) return
   const { install } = peer
   const chunk = install?.sent.find((sent) => sent.requestId === requestId) ?? null
   const what = responseProblem(raft, peer, chunk, response)
@@ -214,10 +214,10 @@ export function handleInstallSnapshotResponse(
     notice(raft, { kind: 'contradiction', from: peer.id, what })
     return
   }
-  peer.unanswered = 0
+  peer.course.unanswered = 0
   peer.echoes = true
-  peer.answeredThrough = Math.max(peer.answeredThrough, requestId)
-  if (chunk !== null) peer.contactAt = Math.max(peer.contactAt, chunk.sentAt)
+  peer.requests.answeredThrough = Math.max(peer.requests.answeredThrough, requestId)
+  if (chunk !== null) peer.contact.at = Math.max(peer.contact.at, chunk.sentAt)
   if (matchIndex > 0) {
     peer.matched(matchIndex, requestId)
     peer.skipTo(matchIndex + 1)
@@ -248,7 +248,7 @@ function handleChunkResponse(
   }
   // The chunk did not follow the bytes that the follower has stored, or could not be stored.
   resendFrom(install, bytesStored)
-  if (!isProgress && peer.diskIsFull) pauseInstall(raft, install)
+  if (!isProgress && peer.health.diskIsFull) pauseInstall(raft, install)
 }
 
 /** Ends the transfer: the follower has the snapshot, but still needs the entries after it. */
@@ -265,7 +265,7 @@ function responseProblem(
   chunk: SentChunk | null,
   { requestId, matchIndex, bytesStored }: InstallSnapshotResponse,
 ): string | null {
-  if (requestId >= peer.nextRequestId) return 'answers a chunk that was never sent'
+  if (requestId >= peer.requests.nextId) return 'answers a chunk that was never sent'
   if (matchIndex > raft.log.lastIndex) return 'acknowledges entries that do not exist'
   const size = peer.install?.snapshot.size ?? 0
   if (chunk === null || bytesStored < size || size === 0) return null

@@ -117,9 +117,15 @@ function checkLeader(raft: RaftState): void {
     assert(peer.nextIndex <= log.lastIndex + 1, 'nextIndex is at most one after the log')
     assert(peer.nextIndex > peer.matchIndex || peer.forgetful, 'nextIndex is after matchIndex')
     assert(
-      peer.inflightMessages <= 2 * raft.options.inflightMessagesMax,
+      peer.inflight.requests.length <= 2 * raft.options.inflightMessagesMax,
       'unanswered requests are limited',
     )
+    const { nextId, firstId, refusalsFrom, matchKnownFrom, answeredThrough } = peer.requests
+    const highestId = Math.max(firstId, refusalsFrom, matchKnownFrom, answeredThrough)
+    assert(highestId <= nextId, 'no request id is above the next one')
+    assert(peer.contact.provenAt <= peer.contact.at, 'a proven contact is a contact')
+    const highestCommit = Math.max(peer.commit.known, peer.commit.sent)
+    assert(highestCommit <= raft.commitIndex, 'a peer is only sent what is committed')
   }
 }
 

@@ -68,7 +68,7 @@ const stepDownRules: Readonly<Record<CheckTrigger, readonly StepDownRule[]>> = {
     {
       applies: hasBrokenStateMachine,
       // Choose a peer without `tolerateSlowDisks`: it reports no health, and will not hand back.
-      leave: handOverTo((raft, peer) => isKnownToHaveRoom(raft, peer) && !peer.condition),
+      leave: handOverTo((raft, peer) => isKnownToHaveRoom(raft, peer) && !peer.health.condition),
     },
     { applies: pausesTooOften, leave: handOverTo(isFit) },
   ],
@@ -99,7 +99,10 @@ export function quorumContactAt(raft: RaftState, leader: Leader): Milliseconds {
 
 /** Whether the peer has answered within an election timeout, and has not disconnected since. */
 export function isInContact({ now, options }: RaftState, peer: Peer): boolean {
-  return peer.contactAt > peer.disconnectedAt && now < peer.contactAt + options.electionTimeoutMaxMs
+  return (
+    peer.contact.at > peer.contact.disconnectedAt &&
+    now < peer.contact.at + options.electionTimeoutMaxMs
+  )
 }
 
 /** Records a slow round trip as a delay, unless a quorum has answered since `sentAt`. */
@@ -113,7 +116,7 @@ export function recordRoundTrip(raft: RaftState, from: ServerId, sentAt: Millise
 
 function contactAt(raft: RaftState, leader: Leader, ownContactAt: Milliseconds): Milliseconds {
   const valueAt = (id: ServerId): Milliseconds =>
-    id === raft.id ? ownContactAt : (leader.peers.get(id)?.contactAt ?? Number.NEGATIVE_INFINITY)
+    id === raft.id ? ownContactAt : (leader.peers.get(id)?.contact.at ?? Number.NEGATIVE_INFINITY)
   return reachedByQuorum(raft.configuration, valueAt)
 }
 
@@ -163,7 +166,7 @@ export function leaseDeadline(raft: RaftState, leader: Leader): Milliseconds {
   if (leaseClockDriftMax === null || raft.transfer !== null) return Number.NEGATIVE_INFINITY
   const contactAt = (id: ServerId): Milliseconds => {
     if (id === raft.id) return Number.POSITIVE_INFINITY
-    const at = leader.peers.get(id)?.provenContactAt ?? Number.NEGATIVE_INFINITY
+    const at = leader.peers.get(id)?.contact.provenAt ?? Number.NEGATIVE_INFINITY
     return at >= leader.leaseFrom ? at : Number.NEGATIVE_INFINITY
   }
   const quorumContactAt = reachedByQuorum(raft.configuration, contactAt)

@@ -5,6 +5,7 @@
  * nothing.
  */
 import { assert } from '../../base/assert.ts'
+import { CatchUpRounds } from './catch-up-rounds.ts'
 import {
   type Configuration,
   configurationProblem,
@@ -18,11 +19,11 @@ import {
   withIncarnations,
 } from './configuration.ts'
 import { decodeConfiguration, encodeConfiguration, fitsEncoding } from './configuration-codec.ts'
-import { appendToLog } from './configuration-history.ts'
 import { hasRoomToPropose } from './disk.ts'
 import type { ChangeRefusal } from './effects.ts'
 import type { ChangeMembership } from './input.ts'
-import { CatchUp, Peer } from './peer.ts'
+import { appendToLog } from './log-changes.ts'
+import { Peer } from './peer.ts'
 import { hasQuorum } from './quorum.ts'
 import { advanceCommitIndex, heartbeat } from './replication.ts'
 import { becomeFollower, hasCommittedInTerm, type Leader, leaderIdOf } from './role.ts'
@@ -164,7 +165,7 @@ function refuseBecause(refusal: ChangeRefusal, servers: readonly ServerId[] = []
 /** Whether the server has answered within an election timeout. */
 function isInContact(raft: RaftState, leader: Leader, id: ServerId): boolean {
   if (id === raft.id) return true
-  const contactAt = leader.peers.get(id)?.contactAt ?? Number.NEGATIVE_INFINITY
+  const contactAt = leader.peers.get(id)?.contact.at ?? Number.NEGATIVE_INFINITY
   return contactAt + raft.options.electionTimeoutMaxMs > raft.now
 }
 
@@ -259,7 +260,7 @@ export function syncPeers(raft: RaftState, leader: Leader, nextIndex: LogIndex):
     const peer = leader.peers.get(server) ?? addPeer(raft, leader, server, nextIndex)
     peer.incarnation = incarnation
     if (isVoter(configuration, server)) peer.catchUp = null
-    else peer.catchUp ??= new CatchUp(raft.log.lastIndex, raft.now)
+    else peer.catchUp ??= new CatchUpRounds(raft.log.lastIndex, raft.now)
   }
 }
 
@@ -268,7 +269,7 @@ function dropRemovedPeers(raft: RaftState, leader: Leader): void {
   const index: LogIndex = raft.configurations.newestIndex
   for (const peer of leader.peers.values()) {
     if (peer.departsAt === null) continue
-    if (peer.knownCommit >= index || raft.now >= peer.departsAt) dropPeer(leader, peer)
+    if (peer.commit.known >= index || raft.now >= peer.departsAt) dropPeer(leader, peer)
   }
 }
 
@@ -286,6 +287,6 @@ function markDeparting({ now, options }: RaftState, peer: Peer): void {
 
 /** Removes a peer. Its late answers must not be taken for those of a later peer with its name. */
 function dropPeer(leader: Leader, peer: Peer): void {
-  leader.freshRequestId = Math.max(leader.freshRequestId, peer.nextRequestId)
+  leader.freshRequestId = Math.max(leader.freshRequestId, peer.requests.nextId)
   leader.peers.delete(peer.id)
 }

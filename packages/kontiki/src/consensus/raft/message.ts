@@ -2,7 +2,7 @@
  * The messages between servers. The RPCs of the dissertation are sent as one-way messages, as in
  * raft.tla. `from` stands for candidateId and leaderId in Figure 3.1; the transport guarantees that
  * it is correct. A `requestId` of 0 marks an answer from another implementation, which does not
- * echo ids (see legacy-peer.ts).
+ * echo ids (see course-peer.ts).
  */
 import type { Snapshot } from './snapshot.ts'
 import type { Entry, LogIndex, RequestId, ServerId, Term } from './types.ts'

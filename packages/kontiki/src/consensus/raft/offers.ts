@@ -24,22 +24,23 @@ export function recordForwardedProposal(
 ): void {
   const peer = leader.peers.get(id)
   if (peer === undefined) return
-  peer.awaitedIndex = index
-  peer.receipts.push({ ticket, index })
+  peer.commit.awaited = index
+  peer.commit.receipts.push({ ticket, index })
 }
 
 /** Sends the commit offers that are due. Called once per batch, after the entries were sent. */
 export function offerCommits(raft: RaftState, leader: Leader): void {
   for (const peer of leader.peers.values()) {
-    const index = Math.min(peer.awaitedIndex, peer.nextIndex - 1, raft.durableIndex)
-    const isNews = index > Math.max(peer.offeredIndex, peer.sentCommit, raft.log.baseIndex)
+    const index = Math.min(peer.commit.awaited, peer.nextIndex - 1, raft.durableIndex)
+    const isNews = index > Math.max(peer.commit.offered, peer.commit.sent, raft.log.baseIndex)
     if (isNews && mayOfferCommit(raft, leader, peer)) {
       leader.offeredIndex = Math.max(leader.offeredIndex, index)
       leader.offeredTo.add(peer)
       sendCommitOffer(raft, peer, index)
     }
     // Committed proposals need no offer: the leader answers them itself.
-    while ((peer.receipts.first?.index ?? Infinity) <= raft.commitIndex) peer.receipts.shift()
+    while ((peer.commit.receipts.first?.index ?? Infinity) <= raft.commitIndex)
+      peer.commit.receipts.shift()
   }
 }
 
@@ -56,7 +57,7 @@ function mayOfferCommit(raft: RaftState, leader: Leader, peer: Peer): boolean {
 
 /** Whether the peer has forwarded a command, and its log is known to match the leader's. */
 export function acceptsOffers(peer: Peer): boolean {
-  return peer.awaitedIndex > 0 && peer.streaming && peer.echoes === true
+  return peer.commit.awaited > 0 && peer.streaming && peer.echoes === true
 }
 
 /**
@@ -66,8 +67,8 @@ export function acceptsOffers(peer: Peer): boolean {
 function votersCanSave(raft: RaftState, leader: Leader): boolean {
   for (const peer of leader.peers.values()) {
     if (!isVoter(raft.configuration, peer.id)) continue
-    if (!isInContact(raft, peer) || peer.diskIsFull || peer.install !== null) return false
-    const unsavedSince = peer.sentAtOf(peer.matchIndex + 1) ?? raft.now
+    if (!isInContact(raft, peer) || peer.health.diskIsFull || peer.install !== null) return false
+    const unsavedSince = peer.inflight.sentAtOf(peer.matchIndex + 1) ?? raft.now
     if (raft.now >= unsavedSince + raft.options.electionTimeoutMaxMs) return false
   }
   return true
@@ -77,17 +78,21 @@ function votersCanSave(raft: RaftState, leader: Leader): boolean {
 function sendCommitOffer(raft: RaftState, peer: Peer, index: LogIndex): void {
   const { id, currentTerm: term, log, commitIndex } = raft
   const receipts = []
-  for (let next = peer.receipts.first; next && next.index <= index; next = peer.receipts.first) {
+  for (
+    let next = peer.commit.receipts.first;
+    next && next.index <= index;
+    next = peer.commit.receipts.first
+  ) {
     receipts.push(next)
-    peer.receipts.shift()
+    peer.commit.receipts.shift()
   }
-  const [to, lastTerm, number] = [peer.id, log.termAt(index), peer.nextRequestId++]
+  const [to, lastTerm, number] = [peer.id, log.termAt(index), peer.requests.nextId++]
   sendNow(
     raft,
     appendEntriesRequest(id, to, term, index, lastTerm, [], commitIndex, number, true, receipts),
   )
-  peer.offeredIndex = index
-  peer.sentCommit = Math.min(commitIndex, index)
+  peer.commit.offered = index
+  peer.commit.sent = Math.min(commitIndex, index)
 }
 
 /** Accepts a commit offer of the current leader. The follower's log must match through `index`. */
@@ -114,9 +119,9 @@ export function recordPeerDurableIndex({ role }: RaftState, response: AppendEntr
   const { from, requestId, durableIndex } = response
   const peer = role.kind === 'leader' ? role.peers.get(from) : undefined
   if (peer === undefined || durableIndex === undefined) return
-  if (requestId <= peer.durableAsOf || requestId >= peer.nextRequestId) return
-  peer.durableIndex = durableIndex
-  peer.durableAsOf = requestId
+  if (requestId <= peer.commit.durableAsOf || requestId >= peer.requests.nextId) return
+  peer.commit.durableIndex = durableIndex
+  peer.commit.durableAsOf = requestId
 }
 
 /**
@@ -129,8 +134,9 @@ export function noOfferWasApplied(
   leader: Leader,
   after: ReadonlyMap<ServerId, RequestId>,
 ): boolean {
-  for (const { id, offeredIndex, forgetful, durableAsOf, durableIndex } of leader.offeredTo) {
-    if (offeredIndex <= commitIndex) continue
+  for (const { id, forgetful, commit } of leader.offeredTo) {
+    const { offered, durableAsOf, durableIndex } = commit
+    if (offered <= commitIndex) continue
     if (durableAsOf <= (after.get(id) ?? Number.POSITIVE_INFINITY)) return false
     if (durableIndex > commitIndex || forgetful) return false
   }

@@ -72,7 +72,7 @@ export function beginReadRound(raft: RaftState): ReadRound | null {
 
 function newReadRound(raft: RaftState, leader: Leader, readers: readonly Requester[]): ReadRound {
   const after = new Map<ServerId, RequestId>()
-  for (const peer of leader.peers.values()) after.set(peer.id, peer.nextRequestId - 1)
+  for (const peer of leader.peers.values()) after.set(peer.id, peer.requests.nextId - 1)
   return { index: readIndexOf(raft, leader), readers, after }
 }
 
@@ -81,9 +81,9 @@ export function requestConfirmations(raft: RaftState, round: ReadRound): void {
   const { role } = raft
   if (role.kind !== 'leader') return
   for (const peer of role.peers.values()) {
-    // A peer that does not echo ids is sent one request at a time (see legacy-peer.ts).
+    // A peer that does not echo ids is sent one request at a time (see course-peer.ts).
     if (peer.echoes === false) continue
-    if (peer.nextRequestId - 1 === round.after.get(peer.id)) sendEmptyAppendEntries(raft, peer)
+    if (peer.requests.nextId - 1 === round.after.get(peer.id)) sendEmptyAppendEntries(raft, peer)
   }
 }
 
@@ -110,7 +110,8 @@ function endConfirmedRounds(raft: RaftState, role: Leader): void {
 function isRoundConfirmed(raft: RaftState, leader: Leader, round: ReadRound): boolean {
   const proofOf = (id: ServerId): number => {
     if (id === raft.id) return 1
-    return (leader.peers.get(id)?.answeredThrough ?? 0) > (round.after.get(id) ?? 0) ? 1 : 0
+    const answeredThrough = leader.peers.get(id)?.requests.answeredThrough ?? 0
+    return answeredThrough > (round.after.get(id) ?? 0) ? 1 : 0
   }
   return reachedByQuorum(raft.configuration, proofOf) === 1
 }

@@ -1,14 +1,14 @@
 /**
  * Log replication on the leader (§3.5, §10.2.2): appending proposals, sending entries to the
  * followers, and committing what a quorum holds. Entries are sent once per batch of inputs, in
- * `replicate`. Followers that do not echo request ids are handled in legacy-peer.ts.
+ * `replicate`. Followers that do not echo request ids are handled in course-peer.ts.
  */
 
 import { assert } from '../../base/assert.ts'
 import {
-  handleLegacyResponse,
-  legacyHeartbeat,
-  wantsLegacyRequest,
+  courseHeartbeat,
+  handleCourseResponse,
+  wantsCourseRequest,
   wasSentRecently,
 } from './course-peer.ts'
 import { hasRoomToPropose } from './disk.ts'
@@ -19,7 +19,8 @@ import { recordRoundTrip } from './leadership.ts'
 import { type AppendEntriesResponse, appendEntriesRequest } from './message.ts'
 import { recordForwardedProposal } from './offers.ts'
 import { notice, sendNow } from './outbox.ts'
-import type { Inflight, Peer } from './peer.ts'
+import type { Inflight } from './inflight.ts'
+import type { Peer } from './peer.ts'
 import { reachedByQuorum } from './quorum.ts'
 import { type Leader, leaderIdOf } from './role.ts'
 import { hasBacklog } from './slow-link.ts'
@@ -36,10 +37,10 @@ export function replicate(raft: RaftState): void {
       install(raft, peer)
     } else if (!raft.log.isLoaded(peer.nextIndex)) {
       // Wait until the driver has read the entries from disk: see tail.ts.
-    } else if (peer.diskIsFull) {
+    } else if (peer.health.diskIsFull) {
       // A peer with a full disk gets a few entries with each heartbeat only, to test for room.
     } else if (peer.echoes === false) {
-      if (wantsLegacyRequest(raft, peer)) appendEntries(raft, peer)
+      if (wantsCourseRequest(raft, peer)) appendEntries(raft, peer)
     } else if (!peer.streaming) {
       if (!peer.probing && peer.nextIndex <= raft.log.lastIndex) appendEntries(raft, peer)
     } else {
@@ -54,7 +55,7 @@ function hasNextEntry({ log }: RaftState, { nextIndex }: Peer): boolean {
 
 function hasInflightRoom(raft: RaftState, peer: Peer): boolean {
   const { inflightMessagesMax, inflightBytesMax } = raft.options
-  return peer.inflightLoads < inflightMessagesMax && peer.inflightBytes < inflightBytesMax
+  return peer.inflight.withEntries < inflightMessagesMax && peer.inflight.bytes < inflightBytesMax
 }
 
 /**
@@ -70,7 +71,7 @@ export function heartbeat(raft: RaftState): void {
     if (wasSentRecently(raft, peer)) continue
     peer.probing = false
     retryInstall(raft, peer)
-    if (peer.echoes === true || !legacyHeartbeat(raft, peer)) appendEntries(raft, peer)
+    if (peer.echoes === true || !courseHeartbeat(raft, peer)) appendEntries(raft, peer)
     if (raft.options.tolerateSlowDisks && peer.heldIndex < raft.log.lastIndex) ping(raft, peer)
   }
 }
@@ -97,7 +98,7 @@ function appendEntries(raft: RaftState, peer: Peer): void {
   }
   // While a large probe is in flight, send an empty request. Its answer reveals a lost probe.
   const mayCarry = peer.streaming ? hasInflightRoom(raft, peer) : !hasBacklog(raft, peer)
-  const bytesMax = peer.diskIsFull
+  const bytesMax = peer.health.diskIsFull
     ? Math.min(appendEntriesBytesMax, fullDiskAppendBytesMax)
     : appendEntriesBytesMax
   // A probe at index 0 always carries an entry. An empty one would be mistaken for a ping.
@@ -125,10 +126,10 @@ export function handleAppendEntriesResponse(
   if (role.kind !== 'leader') return
   const peer = role.peers.get(response.from)
   assert(peer !== undefined, 'only answers of peers are handled')
-  if (response.requestId !== 0 && response.requestId < peer.firstRequestId) return
-  peer.unanswered = 0
+  if (response.requestId !== 0 && response.requestId < peer.requests.firstId) return
+  peer.course.unanswered = 0
   if (response.requestId === 0) {
-    handleLegacyResponse(raft, peer, response.success)
+    handleCourseResponse(raft, peer, response.success)
   } else {
     handleEchoedResponse(raft, peer, response)
   }
@@ -138,8 +139,8 @@ export function handleAppendEntriesResponse(
 function handleEchoedResponse(raft: RaftState, peer: Peer, response: AppendEntriesResponse): void {
   // The request was sent in an earlier term of ours, so its id means nothing in this one.
   if (!response.success && response.hintIndex === 0 && response.hintTerm > 0) return
-  const unsavedSince = peer.sentAtOf(peer.matchIndex + 1)
-  const request = peer.answered(response.requestId)
+  const unsavedSince = peer.inflight.sentAtOf(peer.matchIndex + 1)
+  const request = peer.inflight.remove(response.requestId)
   const what = responseProblem(raft, peer, request, response)
   if (what !== null) {
     notice(raft, { kind: 'contradiction', from: peer.id, what })
@@ -147,23 +148,25 @@ function handleEchoedResponse(raft: RaftState, peer: Peer, response: AppendEntri
   }
   peer.echoes = true
   // Answers may arrive out of order. Only the answer to the latest request counts.
-  if (response.requestId >= peer.answeredThrough) peer.diskIsFull = response.diskIsFull
-  peer.answeredThrough = Math.max(peer.answeredThrough, response.requestId)
+  if (response.requestId >= peer.requests.answeredThrough)
+    peer.health.diskIsFull = response.diskIsFull
+  peer.requests.answeredThrough = Math.max(peer.requests.answeredThrough, response.requestId)
   if (request !== null) recordRoundTrip(raft, peer.id, request.sentAt)
   if (request !== null) peer.heardSince(request.sentAt)
   // The answer to a request from before the current probe can still prove a match. But it must not
   // start streaming or move nextIndex back.
-  const isFresh = response.requestId >= peer.refusalsFrom
+  const isFresh = response.requestId >= peer.requests.refusalsFrom
   if (response.success) {
     // Take matchIndex from the recorded request. Use the answer's value only if that record is
     // gone.
     const matchIndex = request?.cover ?? response.matchIndex
     // The answer to a ping says nothing about the log.
     if (matchIndex === 0 && raft.options.tolerateSlowDisks) return
-    if (matchIndex > peer.matchIndex && unsavedSince !== null) peer.saveMs = raft.now - unsavedSince
+    if (matchIndex > peer.matchIndex && unsavedSince !== null)
+      peer.health.saveMs = raft.now - unsavedSince
     peer.matched(matchIndex, response.requestId)
     if (request !== null) {
-      peer.knownCommit = Math.max(peer.knownCommit, Math.min(request.leaderCommit, request.cover))
+      peer.commit.known = Math.max(peer.commit.known, Math.min(request.leaderCommit, request.cover))
     }
     advanceCatchUp(raft, peer)
     peer.skipTo(matchIndex + 1)
@@ -194,7 +197,7 @@ function responseProblem(
   request: Inflight | null,
   { requestId, matchIndex }: AppendEntriesResponse,
 ): string | null {
-  if (requestId >= peer.nextRequestId) return 'answers a request that was never made'
+  if (requestId >= peer.requests.nextId) return 'answers a request that was never made'
   if (matchIndex > raft.log.lastIndex) return 'acknowledges entries that do not exist'
   // A peer that echoes only the request id sends a matchIndex of 0.
   const isOther = request !== null && matchIndex !== 0 && matchIndex !== request.cover
@@ -208,7 +211,7 @@ function responseProblem(
  */
 function backUp(raft: RaftState, peer: Peer, response: AppendEntriesResponse): void {
   const index = raft.log.lastIndexNotAbove(response.hintTerm, response.hintIndex)
-  if (index < peer.matchIndex && response.requestId < peer.matchKnownFrom) {
+  if (index < peer.matchIndex && response.requestId < peer.requests.matchKnownFrom) {
     // The answers arrived out of order: the peer has acknowledged these entries since.
     peer.probeFrom(peer.matchIndex + 1)
     return
@@ -239,7 +242,7 @@ export function sendAppendEntries(
   entries: readonly Entry[],
 ): void {
   const { id, currentTerm, log, commitIndex, options } = raft
-  const requestId = peer.nextRequestId++
+  const requestId = peer.requests.nextId++
   const prevLogTerm = prevLogIndex === 0 ? 0 : log.termAt(prevLogIndex)
   sendNow(
     raft,
@@ -257,16 +260,16 @@ export function sendAppendEntries(
   const cover = prevLogIndex + entries.length
   let bytes = 0
   for (const entry of entries) bytes += options.sizeOfEntry(entry)
-  peer.remember(
+  peer.inflight.add(
     { requestId, cover, bytes, sentAt: raft.now, leaderCommit: commitIndex },
     options.inflightMessagesMax,
   )
-  if (peer.echoes !== true) peer.credit.sent(cover)
-  peer.sentCommit = Math.max(peer.sentCommit, Math.min(commitIndex, cover))
-  peer.latestCover = cover
-  peer.latestSentAt = raft.now
-  peer.latestWasHeartbeat = false
-  peer.unanswered += 1
+  if (peer.echoes !== true) peer.course.credit.sent(cover)
+  peer.commit.sent = Math.max(peer.commit.sent, Math.min(commitIndex, cover))
+  peer.course.latestCover = cover
+  peer.course.latestSentAt = raft.now
+  peer.course.latestWasHeartbeat = false
+  peer.course.unanswered += 1
 }
 
 /*
@@ -313,7 +316,7 @@ export function announceCommit(raft: RaftState, leader: Leader): void {
   const dueAt = Math.min(leader.announceAt, raft.now + raft.options.announceDelayMs)
   leader.announceAt = Number.POSITIVE_INFINITY
   for (const peer of leader.peers.values()) {
-    if (!peer.streaming || peer.inflightLoads > 0 || needsSnapshot(raft, peer)) continue
+    if (!peer.streaming || peer.inflight.withEntries > 0 || needsSnapshot(raft, peer)) continue
     const untold = Math.min(raft.commitIndex, peer.nextIndex - 1) - peer.toldCommit
     if (untold > 1 && raft.now < dueAt) leader.announceAt = dueAt
     else if (untold > 0) announce(raft, peer)
@@ -331,12 +334,12 @@ export function announce(raft: RaftState, peer: Peer): void {
   }
   const { id, currentTerm: term, log, commitIndex } = raft
   const last = peer.nextIndex - 1
-  const [to, lastTerm, number] = [peer.id, log.termAt(last), peer.nextRequestId++]
+  const [to, lastTerm, number] = [peer.id, log.termAt(last), peer.requests.nextId++]
   sendNow(
     raft,
     appendEntriesRequest(id, to, term, last, lastTerm, noEntries, commitIndex, number, true),
   )
-  peer.sentCommit = Math.min(commitIndex, last)
+  peer.commit.sent = Math.min(commitIndex, last)
 }
 
 /** Returns the newly committed entries, up to the limit of a batch. raft.tla has no such action. */

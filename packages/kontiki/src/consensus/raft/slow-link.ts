@@ -2,7 +2,7 @@
  * Links with little bandwidth, with `tolerateSlowDisks`. A large entry or a chunk of a snapshot can
  * need many election timeouts to reach a follower, and the heartbeats behind it need as long. An
  * election would not make the link faster. So data that is arriving counts as contact, on the
- * follower and on the leader. Leases do not rely on this contact: they use `provenContactAt`.
+ * follower and on the leader. Leases do not rely on this contact: they use `provenAt`.
  */
 
 import { brokenDiskTimeoutMs } from './disk.ts'
@@ -22,7 +22,7 @@ const backlogBytesMin = 2048
 
 /** Whether enough bytes of entries are in flight to the peer to delay a heartbeat. */
 export function hasBacklog({ options }: RaftState, peer: Peer): boolean {
-  return peer.inflightBytes >= backlogBytesMin && options.tolerateSlowDisks
+  return peer.inflight.bytes >= backlogBytesMin && options.tolerateSlowDisks
 }
 
 /**
@@ -43,7 +43,7 @@ export function handleArriving(raft: RaftState, { peer: id }: Arriving): void {
   if (role.kind === 'leader') {
     const peer = role.peers.get(id)
     if (peer === undefined || !isReceivingData(raft, peer)) return
-    peer.contactAt = now
+    peer.contact.at = now
     // A chunk that is still arriving is not sent again.
     if (peer.install !== null) peer.install.heardAt = now
   } else if (role.kind === 'follower' && role.leaderId === id) {
@@ -64,8 +64,8 @@ export function recordDelayedAnswer(
 ): void {
   const peer = raft.role.kind === 'leader' ? raft.role.peers.get(from) : undefined
   if (peer === undefined) return
-  if (isReceivingData(raft, peer)) peer.delayedBefore = peer.nextRequestId
-  if (requestId < peer.delayedBefore) peer.contactAt = raft.now
+  if (isReceivingData(raft, peer)) peer.contact.delayedBefore = peer.requests.nextId
+  if (requestId < peer.contact.delayedBefore) peer.contact.at = raft.now
 }
 
 function isReceivingData(raft: RaftState, peer: Peer): boolean {
@@ -83,7 +83,7 @@ export function hasBlockedLinks(raft: RaftState, leader: Leader): boolean {
   const peers = [...leader.peers.values()]
   const blocked = peers.filter((peer) => isLinkBlocked(raft, peer))
   if (blocked.length === 0) return false
-  const present = peers.filter(({ contactAt }) => now < contactAt + options.electionTimeoutMaxMs)
+  const present = peers.filter(({ contact }) => now < contact.at + options.electionTimeoutMaxMs)
   const reached = present.filter((peer) => !blocked.includes(peer)).map((peer) => peer.id)
   if (hasQuorum(configuration, new Set([id, ...reached]))) return false
   return hasQuorum(configuration, new Set(present.map((peer) => peer.id)))
@@ -91,12 +91,19 @@ export function hasBlockedLinks(raft: RaftState, leader: Leader): boolean {
 
 function isLinkBlocked(raft: RaftState, peer: Peer): boolean {
   const { now, log, options } = raft
-  const isAway = now >= peer.contactAt + options.electionTimeoutMaxMs
+  const isAway = now >= peer.contact.at + options.electionTimeoutMaxMs
   const needsNoEntries = peer.matchIndex === log.lastIndex || peer.install !== null
-  if (isAway || needsNoEntries || peer.diskIsFull || peer.matchIndex !== peer.progress.index) {
-    peer.progress = { index: peer.matchIndex, at: now }
+  if (
+    isAway ||
+    needsNoEntries ||
+    peer.health.diskIsFull ||
+    peer.matchIndex !== peer.contact.progress.index
+  ) {
+    peer.contact.progress = { index: peer.matchIndex, at: now }
   }
-  const next = peer.inflight.find(({ bytes }) => bytes > 0)
+  const next = peer.inflight.requests.find(({ bytes }) => bytes > 0)
   if (next === undefined) return false
-  return now >= peer.progress.at + brokenDiskTimeoutMs(raft) + next.bytes / slowestBytesPerMs
+  return (
+    now >= peer.contact.progress.at + brokenDiskTimeoutMs(raft) + next.bytes / slowestBytesPerMs
+  )
 }

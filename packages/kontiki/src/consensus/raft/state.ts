@@ -1,6 +1,6 @@
 /**
- * The state of one server (Figure 3.1), grouped as in raft.tla, and its initial value. Only
- * packages/kontiki/src/consensus/raft changes it.
+ * The state of one server, grouped as in raft.tla, and its initial value. It is the box "State" of
+ * the paper's Figure 2, which is Figure 3.1 of the dissertation. Only this folder changes it.
  */
 
 import { assert } from '../../base/assert.ts'

@@ -65,7 +65,7 @@ function beginOrQueueTransfer(raft: RaftState, leader: Leader, request: WaitingT
     // A named successor gets a full timeout. A leader that shuts down (no `to`) cannot wait.
     const endsAt = request.to === null ? deadline : now + raft.options.electionTimeoutMaxMs
     const { id: to } = successor
-    successor.nextTransferAt = now + (endsAt - now) / blockedTimeShareMax
+    successor.health.nextTransferAt = now + (endsAt - now) / blockedTimeShareMax
     raft.transfer = { transferId, to, term: currentTerm, deadline: endsAt, askedAt: null }
   } else if (waitingTransfers.length < waitingTransfersMax) {
     waitingTransfers.push(request)
@@ -77,7 +77,7 @@ function beginOrQueueTransfer(raft: RaftState, leader: Leader, request: WaitingT
 function obstacleOf(raft: RaftState, peer: Peer, goalIndex: LogIndex): TransferObstacle | null {
   if (!isInContact(raft, peer)) return 'unreachable'
   if (peer.heldIndex < goalIndex) return 'behind'
-  return raft.now < peer.nextTransferAt ? 'failedRecently' : null
+  return raft.now < peer.health.nextTransferAt ? 'failedRecently' : null
 }
 
 /** Checks the waiting requests again. Called once per batch. */
@@ -134,7 +134,7 @@ function successorFor(
   if (!isVoter(raft.configuration, id) || peer === undefined) return 'notVoter'
   // A successor with a full disk would hand over again at once. So a requested one is refused. One
   // that the leader has chosen itself is accepted, since then no voter has room.
-  return to !== null && peer.diskIsFull ? 'diskFull' : peer
+  return to !== null && peer.health.diskIsFull ? 'diskFull' : peer
 }
 
 /** Chooses a successor among the connected voters; null if they are too few for an election. */
@@ -142,10 +142,15 @@ function bestSuccessor(raft: RaftState, leader: Leader): ServerId | null {
   const isConnected = (peer: Peer): boolean => isInContact(raft, peer)
   const connected = [...leader.peers.values()].filter(isConnected).map(({ id }) => id)
   if (!hasQuorum(raft.configuration, new Set([raft.id, ...connected]))) return null
-  const isAllowed = (peer: Peer): boolean => raft.now >= peer.nextTransferAt
-  const hasRoom = (peer: Peer): boolean => isConnected(peer) && isAllowed(peer) && !peer.diskIsFull
+  const isAllowed = (peer: Peer): boolean => raft.now >= peer.health.nextTransferAt
+  const hasRoom = (peer: Peer): boolean =>
+    isConnected(peer) && isAllowed(peer) && !peer.health.diskIsFull
   return (
-    mostUpToDate(raft, leader, (peer) => hasRoom(peer) && peer.condition?.isImpaired !== true) ??
+    mostUpToDate(
+      raft,
+      leader,
+      (peer) => hasRoom(peer) && peer.health.condition?.isImpaired !== true,
+    ) ??
     mostUpToDate(raft, leader, hasRoom) ??
     mostUpToDate(raft, leader, isConnected)
   )
@@ -155,7 +160,7 @@ function bestSuccessor(raft: RaftState, leader: Leader): ServerId | null {
 export function handlePeerDisconnected(raft: RaftState, id: ServerId): void {
   const { role, transfer } = raft
   const peer = role.kind === 'leader' ? role.peers.get(id) : undefined
-  if (peer !== undefined) peer.disconnectedAt = raft.now
+  if (peer !== undefined) peer.contact.disconnectedAt = raft.now
   if (transfer?.to === id) giveUpTransfer(raft, 'timedOut', leaderIdOf(raft))
 }
 
@@ -171,7 +176,8 @@ function mostUpToDate(
   for (const id of votersOf(raft.configuration)) {
     const peer = leader.peers.get(id)
     if (peer === undefined || !isFit(peer)) continue
-    const { matchIndex, contactAt } = peer
+    const { matchIndex } = peer
+    const contactAt = peer.contact.at
     if (matchIndex < bestIndex || (matchIndex === bestIndex && contactAt <= bestContactAt)) continue
     best = id
     bestIndex = matchIndex

@@ -53,9 +53,9 @@ function indexHeldForFollowers(raft: RaftState, { peers }: Leader): LogIndex {
   let index = Number.POSITIVE_INFINITY
   const patienceMs = followerDownTimeouts * raft.options.electionTimeoutMaxMs
   for (const peer of peers.values()) {
-    const { install, matchIndex, contactAt, installedAt } = peer
-    // Count from the install too: after a long restore, `contactAt` is old for a live follower.
-    const isDown = raft.now >= Math.max(contactAt, installedAt ?? contactAt) + patienceMs
+    const { install, matchIndex, contact, installedAt } = peer
+    // Count from the install too: after a long restore, `contact.at` is old for a live follower.
+    const isDown = raft.now >= Math.max(contact.at, installedAt ?? contact.at) + patienceMs
     if (matchIndex >= raft.trimTo || isDown) peer.installedAt = null
     if (!mayKeepLogFor(raft, peer)) continue
     const isCatchingUp = peer.installedAt !== null || prefersLogOverSnapshot(raft, peer)
@@ -83,7 +83,7 @@ function mayKeepLogFor({ log, snapshot, options, diskIsFull }: RaftState, peer: 
  * the log and the snapshot each fit into the in-flight window, the snapshot is just as fast.
  */
 function prefersLogOverSnapshot({ log, snapshot, options, now }: RaftState, peer: Peer): boolean {
-  if (log.stored === null || peer.diskIsFull) return false
+  if (log.stored === null || peer.health.diskIsFull) return false
   if (Math.max(snapshot?.size ?? 0, logBytesOf(log)) <= options.inflightBytesMax) return false
-  return now < peer.contactAt + silentFollowerTimeouts * options.electionTimeoutMaxMs
+  return now < peer.contact.at + silentFollowerTimeouts * options.electionTimeoutMaxMs
 }

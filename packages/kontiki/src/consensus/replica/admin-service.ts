@@ -215,7 +215,7 @@ export class Administration {
     if (peer?.install == null) return undefined
     // The files of on-disk state machines are unpacked beside the snapshot.
     const neededBytes = disks === null ? peer.install.snapshot.size : 2 * disks.fullSnapshotSize
-    const error = peer.diskIsFull
+    const error = peer.health.diskIsFull
       ? noSpaceError(id, 'received', neededBytes)
       : server.snapshotFailures.of('full')
     if (error === null) return undefined
@@ -370,8 +370,8 @@ function memberView(raft: RaftState, leader: Leader, id: ServerId, reachedAt: st
   if (peer === undefined) {
     return { id, address, movedTo, part, matchIndex: durableIndex, silentMs: 0, catchUp: null }
   }
-  const { matchIndex, provenContactAt } = peer
-  const silentMs = Number.isFinite(provenContactAt) ? raft.now - provenContactAt : null
+  const { matchIndex, contact } = peer
+  const silentMs = Number.isFinite(contact.provenAt) ? raft.now - contact.provenAt : null
   return { id, address, movedTo, part, matchIndex, silentMs, catchUp: catchUpView(raft, peer) }
 }
 

@@ -33,7 +33,7 @@ export const copyStates = [
 
 export type CopyState = (typeof copyStates)[number]
 
-interface CurrencyParts {
+interface CatchUpParts {
   readonly state: RaftState
   readonly applier: Pick<Applier, 'lastApplied' | 'lastAppliedTerm'>
   /** Whether the state machine's files are lost. */
@@ -78,8 +78,8 @@ export function noLeaderText(id: string, voters: readonly string[]): string {
   return `server ${id} has no leader: a majority of ${names} must run and reach each other`
 }
 
-export class Currency {
-  readonly #parts: CurrencyParts
+export class CatchUp {
+  readonly #parts: CatchUpParts
   #isCurrent = false
   /** What the member had when it began to catch up. */
   #origin: 'ownData' | 'lostData' | 'noData'
@@ -94,7 +94,7 @@ export class Currency {
   /** When a request has first shown the current gap; null if there is none. */
   #gapSeenAt: Milliseconds | null = null
 
-  constructor(parts: CurrencyParts) {
+  constructor(parts: CatchUpParts) {
     const { state, lacksState } = parts
     this.#parts = parts
     if (lacksState || isRebuilding(state)) this.#origin = 'lostData'

@@ -40,7 +40,7 @@ import {
   withBacklog,
 } from '../wire/index.ts'
 import type { OperatorRequest } from './admin-service.ts'
-import { type Currency, servesStaleReads } from './catch-up.ts'
+import { type CatchUp, servesStaleReads } from './catch-up.ts'
 import type { RaftDriver } from './driver.ts'
 import { QueryService, stillReplayingFailure } from './queries.ts'
 import type { Replica } from './replica.ts'
@@ -61,7 +61,7 @@ export interface ClientServiceParts {
   readonly server: Pick<RaftDriver, 'propose' | 'read' | 'soon' | 'state' | 'charge'>
   readonly machine: Pick<SessionMachine, 'query' | 'openWatch' | 'timeMs' | 'rules'> &
     Partial<Pick<SessionMachine, 'queryInSteps'>>
-  readonly currency: Pick<Currency, 'copy'>
+  readonly catchUp: Pick<CatchUp, 'copy'>
   /** Whether entries wait until a snapshot is copied. Default: they never do. */
   readonly waitsForSnapshot?: () => boolean
   /** Whether the state machine adds data such as a timestamp to commands before they are logged. */
@@ -274,7 +274,7 @@ export class ClientService {
     }
     // Until the log is replayed, a stale state would add wrong data (such as expired keys).
     const isStamped = request.kind === 'clientRequest' && this.#parts.hasStamps
-    if (isStamped && !servesStaleReads(this.#parts.currency.copy)) {
+    if (isStamped && !servesStaleReads(this.#parts.catchUp.copy)) {
       fail([caller], stillReplayingFailure)
       return
     }

@@ -26,12 +26,13 @@ export {
   observedEntriesMax,
   observedEntry,
 } from './observer.ts'
+export type { ReplicaEvents } from './parts.ts'
 export { readBarrier } from './queries.ts'
 export { ReplayChanged, ReplayCheck } from './replay-check.ts'
 export { replayDigests, watchClock } from './replay-digests.ts'
 export type { ReplayStorage } from './replay-recorder.ts'
 export { decodeRecords } from './replay-records.ts'
-export { hasPlausibleTerm, Replica, type ReplicaEvents, termMaxAt } from './replica.ts'
+export { Replica } from './replica.ts'
 export { failure, outcomeResponse, type Reply } from './responses.ts'
 export {
   defaultSnapshotOptions,
@@ -50,4 +51,5 @@ export {
   type ServerStatus,
   statusOf,
 } from './status.ts'
+export { hasPlausibleTerm, termMaxAt } from './term-limit.ts'
 export { isWatchCancellation } from './watching.ts'

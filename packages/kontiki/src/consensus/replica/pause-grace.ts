@@ -27,7 +27,7 @@ export class PauseGrace {
     const { id, role, options } = state
     if (role.kind === 'leader') {
       const present = [...role.peers.values()]
-        .filter(({ contactAt }) => now < contactAt + options.electionTimeoutMaxMs)
+        .filter(({ contact }) => now < contact.at + options.electionTimeoutMaxMs)
         .map((peer) => peer.id)
       return !hasQuorum(state.configuration, new Set([id, ...present]))
     }

@@ -42,7 +42,7 @@ interface PendingQuery {
 interface QueryServiceParts
   extends Pick<
     ClientServiceParts,
-    'currency' | 'isAdmitted' | 'isUrgentQuery' | 'waitsForSnapshot'
+    'catchUp' | 'isAdmitted' | 'isUrgentQuery' | 'waitsForSnapshot'
   > {
   readonly server: Pick<RaftDriver, 'read' | 'soon' | 'state'>
   readonly machine: Pick<SessionMachine, 'query'> &
@@ -137,7 +137,7 @@ export class QueryService {
       return
     }
     if (consistency === 'stale') {
-      if (servesStaleReads(this.#parts.currency.copy)) this.#runQuery(reader)
+      if (servesStaleReads(this.#parts.catchUp.copy)) this.#runQuery(reader)
       else fail([caller], stillReplayingFailure)
     } else if (needsLeader && server.state.role.kind !== 'leader') {
       fail([caller], refusals.notLeader())

@@ -1,28 +1,12 @@
-/**
- * A complete server: the core, its driver, the state machine with its sessions, and the services
- * for clients and operators. The library, the command line, Maelstrom and the simulator all run
- * this class, each with its own ports.
- */
-import type { Checksum } from '../../base/crc32.ts'
-import type { Random } from '../../base/random.ts'
-import type { Steps } from '../../base/steps.ts'
-import type { Clock, SnapshotStore, Storage, Transport } from '../ports/index.ts'
 import {
-  type Answer,
-  type Configuration,
-  type Entry,
   isRebuilding,
   type LogIndex,
   leaderIdOf,
   type Message,
-  type Milliseconds,
   type Notice,
   Raft,
-  type RaftOptions,
   type RaftState,
-  type Receipt,
   type ServerId,
-  type Snapshot,
   type Term,
 } from '../raft/index.ts'
 import {
@@ -31,54 +15,36 @@ import {
   encodeSessionCommand,
   foreignFiles,
   type MachineStats,
-  type Outcome,
-  type Runnable,
   type Runner,
   runnerOf,
   SessionMachine,
 } from '../state-machine/index.ts'
 import {
   type ClientRequestMessage,
-  type DigestReport,
   decodeFromReplica,
-  encodeDigestReport,
   type Failure,
   MessageEncoder,
   type StateMessage,
   sizeOfEntry,
 } from '../wire/index.ts'
 import { Administration } from './admin-service.ts'
-import { Currency } from './catch-up.ts'
-import { ClientService, type GivenServiceOptions, serviceOptions } from './client-service.ts'
+import { Application } from './application.ts'
+import { CatchUp } from './catch-up.ts'
+import { ClientService, serviceOptions } from './client-service.ts'
 import { Commands } from './commands.ts'
 import { DiskMachines } from './disk-machines.ts'
 import { RaftDriver } from './driver.ts'
 import { readEntries } from './entry-reads.ts'
 import { Observations } from './observer.ts'
-import { ReplayCheck } from './replay-check.ts'
-import { replayDigests, watchClock } from './replay-digests.ts'
-import { ReplayRecorder, type ReplayStorage } from './replay-recorder.ts'
-import { encodeRecords } from './replay-records.ts'
+import type { ReplicaCounters, ReplicaEvents, ReplicaParts } from './parts.ts'
+import type { ReplayRecorder } from './replay-recorder.ts'
 import type { Reply } from './responses.ts'
 import { SnapshotWait } from './snapshot-wait.ts'
-import { type GivenSnapshotOptions, type SnapshotParts, snapshotOptions } from './snapshots.ts'
-import { StateComparison } from './state-comparison.ts'
-import {
-  Digests,
-  defaultDigestEveryEntries,
-  mixedOrigin,
-  versionedDigestEveryMs,
-} from './state-digests.ts'
+import { type SnapshotParts, snapshotOptions } from './snapshots.ts'
+import { StateChecks } from './state-checks.ts'
 import { answerStateRequest, needsStateReadIdMin, StateFetch } from './state-fetch.ts'
-import {
-  type ClusterStatus,
-  digestText,
-  type EventLoopStatus,
-  RecentEvents,
-  type ServerRole,
-  type ServerStatus,
-  statusOf,
-} from './status.ts'
+import { digestText, RecentEvents, type ServerRole, type ServerStatus, statusOf } from './status.ts'
+import { hasPlausibleTerm } from './term-limit.ts'
 
 export class Replica {
   readonly id: ServerId
@@ -88,7 +54,7 @@ export class Replica {
   /** Checks the replay after a restart; null without a program's state machine or a storage. */
   readonly replay: ReplayRecorder | null
   /** Whether this server's copy of the state is current, and how far it can be used otherwise. */
-  readonly currency: Currency
+  readonly catchUp: CatchUp
   readonly #parts: ReplicaParts
   readonly #events: Partial<ReplicaEvents>
   readonly #runner: Runner
@@ -99,16 +65,14 @@ export class Replica {
   readonly #server: RaftDriver
   readonly #service: ClientService
   readonly #commands: Commands
-  readonly #digests: Digests | null
-  readonly #comparison: StateComparison | null
+  readonly #checks: StateChecks
+  readonly #application: Application
   readonly #snapshotWait: SnapshotWait
   readonly #administration: Administration
   readonly #observations: Observations
   readonly #recentEvents = new RecentEvents()
   readonly #createdAt: number
   #directReads = 0
-  /** Whether a snapshot is partly restored, or not yet fetched. No entry is applied meanwhile. */
-  #isRestoring = false
   #lastId = 0
   #leaderId: ServerId | null = null
 
@@ -138,11 +102,9 @@ export class Replica {
     this.#server = this.#makeServer()
     const store = parts.lacksState === true ? parts.snapshots?.store : undefined
     this.fetch = store === undefined ? null : new StateFetch(this.#server, parts.transport, store)
-    this.#isRestoring = this.fetch !== null
-    this.currency = this.#makeCurrency()
-    this.#digests = this.#makeDigests()
-    this.#comparison = this.#makeComparison()
-    this.replay = this.#makeRecorder()
+    this.catchUp = this.#makeCatchUp()
+    this.#checks = this.#makeChecks()
+    this.replay = this.#checks.replay
     this.#snapshotWait = new SnapshotWait(
       this.#runner,
       () => parts.clock.now(),
@@ -162,7 +124,7 @@ export class Replica {
     this.#service = new ClientService({
       ...common,
       machine: this.#machine,
-      currency: this.currency,
+      catchUp: this.catchUp,
       waitsForSnapshot: () => this.#snapshotWait.isWaiting,
       isAdmitted: parts.isAdmitted,
       hasStamps: this.#runner.hasStamps,
@@ -175,6 +137,7 @@ export class Replica {
       options,
     })
     this.#commands = new Commands({ ...common, runner: this.#runner, service: this.#service })
+    this.#application = this.#makeApplication()
   }
 
   /** Starts the timers. */
@@ -184,7 +147,7 @@ export class Replica {
     if (stored > this.state.log.lastIndex && !isRebuilding(this.state)) {
       this.#server.fail(foreignFiles(`have entry ${stored}, which the log lacks`))
     }
-    if (!this.isStopped) this.#comparison?.started()
+    if (!this.isStopped) this.#checks.comparison?.started()
   }
 
   /**
@@ -194,7 +157,7 @@ export class Replica {
   receive(bytes: Uint8Array, from: ServerId): void {
     const decoded = decodeFromReplica(bytes, from, this.id)
     if (decoded.kind === 'message') this.receiveMessage(decoded.message)
-    else if (decoded.kind === 'digest') this.#receiveDigest(decoded.report, from)
+    else if (decoded.kind === 'digest') this.#checks.received(decoded.report, from)
     else if (decoded.kind === 'stateRequest' || decoded.kind === 'stateResponse') {
       this.#receiveState(decoded, from)
     } else this.counters.invalidMessages += 1
@@ -206,7 +169,7 @@ export class Replica {
       if (message.requestId >= needsStateReadIdMin) return
     }
     if (hasPlausibleTerm(message, this.#parts.clock.now())) {
-      this.currency.received(message)
+      this.catchUp.received(message)
       if (message.kind === 'appendEntriesRequest' && message.offer !== undefined) {
         this.#events.offered?.(message.offer, message.term)
       }
@@ -340,14 +303,14 @@ export class Replica {
     const measured = this.#parts.measured?.()
     const reads = this.#service.queriesServed + this.#directReads
     const replay = this.replay?.isPending === true && { checksReplay: true }
-    const notCurrent = this.currency.problem
+    const notCurrent = this.catchUp.problem
     return {
       ...status,
       ...(notCurrent !== null && { notCurrent: status.cluster?.waiting ?? notCurrent }),
       ...moved,
       ...measured,
       ...replay,
-      ...(this.#digests?.isUndecided && { resultsDiffer: true }),
+      ...(this.#checks.digests?.isUndecided && { resultsDiffer: true }),
       reads,
       watchesWaiting: this.#service.watchesWaiting,
       addresses: Object.fromEntries(reached),
@@ -391,7 +354,7 @@ export class Replica {
 
   /** After data loss: becomes a follower that may not vote until it has an entry of this term. */
   rebuildFrom(rebuildTerm: Term): void {
-    this.currency.lostData()
+    this.catchUp.lostData()
     this.#server.suspend()
     this.#server.resume(rebuildTerm)
   }
@@ -470,7 +433,7 @@ export class Replica {
         this.#observations.observer?.sent(message)
         return encode(message)
       },
-      apply: (entry) => this.#apply(entry),
+      apply: (entry) => this.#application.apply(entry),
       answer: (answer) => {
         if (this.#service.answer(answer) || this.#administration.answer(answer)) return
         this.#events.answered?.(answer)
@@ -515,15 +478,15 @@ export class Replica {
     })
   }
 
-  #makeCurrency(): Currency {
-    return new Currency({
+  #makeCatchUp(): CatchUp {
+    return new CatchUp({
       state: this.state,
       applier: this.#applier,
       lacksState: this.fetch !== null,
       now: () => this.#parts.clock.now(),
       changed: () => {
-        if (this.currency.copy === 'current') this.#checkProgram()
-        this.#events.currencyChanged?.()
+        if (this.catchUp.copy === 'current') this.#checkProgram()
+        this.#events.catchUpChanged?.()
       },
     })
   }
@@ -537,68 +500,32 @@ export class Replica {
     }
   }
 
-  #makeDigests(): Digests | null {
-    const { digestEveryEntries: everyEntries = defaultDigestEveryEntries(), transport } =
-      this.#parts
-    if (everyEntries === null) return null
-    return new Digests({
-      state: this.state,
-      everyEntries,
-      everyMs: this.#runner.features === undefined ? Infinity : versionedDigestEveryMs,
-      send: (to, report) => transport.send(to, encodeDigestReport(report)),
-      diverged: (error) => this.#server.fail(error),
-      undecided: (text) => this.#events.statesDiffer?.(text),
-      coversState: (index) => this.#diskMachines?.checksumsCoverFilesAt(index) ?? true,
+  #makeChecks(): StateChecks {
+    return new StateChecks({
+      ...this.#parts,
+      driver: this.#server,
+      runner: this.#runner,
+      sessions: this.#machine,
+      disks: this.#diskMachines,
+      isChanging: () => this.#application.isChanging,
     })
   }
 
-  #makeComparison(): StateComparison | null {
-    const { digestEveryEntries: everyEntries = defaultDigestEveryEntries() } = this.#parts
-    const { transport } = this.#parts
-    const machine = this.#runner.compared
-    if (everyEntries === null || machine === null) return null
-    return new StateComparison({
-      state: this.state,
-      machine,
-      everyEntries,
-      send: (to, index, state) => {
-        // The state's digest travels in a digest report, whose other fields must be valid.
-        const origin = this.#digests?.origin ?? null
-        const report = { index, digest: this.digest, isVerdict: false, origin, state }
-        transport.send(to, encodeDigestReport(report))
-      },
-      diverged: (error) => this.#server.fail(error),
-      differs: (text) => this.#events.statesDiffer?.(text),
+  #makeApplication(): Application {
+    return new Application({
+      id: this.id,
+      driver: this.#server,
+      sessions: this.#machine,
+      applier: this.#applier,
+      disks: this.#diskMachines,
+      lacksState: this.fetch !== null,
+      checks: this.#checks,
+      catchUp: this.catchUp,
+      snapshotWait: this.#snapshotWait,
+      service: this.#service,
+      observations: this.#observations,
+      events: this.#events,
     })
-  }
-
-  #makeRecorder(): ReplayRecorder | null {
-    const { replayStorage: storage, snapshots, transport } = this.#parts
-    if (storage === undefined || this.#runner.programMachines().length === 0) return null
-    return new ReplayRecorder({
-      state: this.state,
-      machine: this.#machine,
-      storage,
-      digests: replayDigests(this.#runner, this.#comparison?.snapshots ?? null),
-      watchClock: (isOn) => watchClock(this.#runner, isOn),
-      now: () => this.#parts.clock.now(),
-      // A program may not support two snapshots at once.
-      isReadable: () => !(this.isStopped || this.#isChanging || this.#server.snapshots?.isTaking),
-      send: (to, record) => {
-        // The record travels in a digest report, whose other fields must be valid.
-        const { index, results: digest } = record
-        const report = { index, digest, isVerdict: false, origin: this.#digests?.origin ?? null }
-        transport.send(to, encodeDigestReport({ ...report, replayRecord: encodeRecords([record]) }))
-      },
-      warn: (code, text) => this.#events.warned?.(code, text),
-      stop: (error) => this.#server.fail(error),
-      check: new ReplayCheck(this.#runner, snapshots?.options?.acceptChangedReplay),
-    })
-  }
-
-  /** Whether an entry is partly applied, or a snapshot partly restored. */
-  get #isChanging(): boolean {
-    return this.#machine.isApplying || this.#isRestoring
   }
 
   /**
@@ -615,13 +542,6 @@ export class Replica {
     // A leader may have to copy its files to a voter before it can commit the rest of its log.
     const isStuck = this.state.role.kind === 'leader' && this.lastApplied === this.state.commitIndex
     return !(isStuck && this.#diskMachines !== null)
-  }
-
-  #receiveDigest(report: DigestReport, from: ServerId): void {
-    if (report.replayRecord !== undefined) {
-      if (!this.isStopped) this.replay?.received(report.replayRecord, from)
-    } else if (report.state === undefined) this.#digests?.received(report, from)
-    else if (!this.isStopped) this.#comparison?.received(report.index, report.state, from)
   }
 
   #receiveState(message: StateMessage, from: ServerId): void {
@@ -645,64 +565,21 @@ export class Replica {
       options: snapshotOptions(snapshots.options),
       disks: this.#diskMachines,
       source: {
-        take: () => this.#machine.snapshot(this.#digests?.origin ?? this.id),
-        isApplying: () => this.#isChanging || this.#isBehindCore || this.#awaitsReplayCheck,
+        take: () => this.#machine.snapshot(this.#checks.digests?.origin ?? this.id),
+        isApplying: () =>
+          this.#application.isChanging || this.#isBehindCore || this.#awaitsReplayCheck,
         taking: (isTaking) => {
-          if (this.#comparison !== null) this.#comparison.isTakingSnapshot = isTaking
+          const { comparison } = this.#checks
+          if (comparison !== null) comparison.isTakingSnapshot = isTaking
         },
-        restore: (chunks, snapshot) => this.#restore(chunks, snapshot),
+        restore: (chunks, snapshot) => this.#application.restore(chunks, snapshot),
         nextBytes: () => this.#runner.nextSnapshotBytes(),
       },
     }
   }
 
-  *#restore(chunks: Iterable<Uint8Array>, snapshot: Snapshot): Steps<void> {
-    if (this.fetch !== null) return
-    const read = this.#comparison?.restoring()
-    const sender = leaderIdOf(this.state) ?? this.id
-    this.#isRestoring = true
-    this.#diskMachines?.restoring(snapshot)
-    const origin = (yield* this.#machine.restoreInSteps(chunks, read)) ?? sender
-    this.#diskMachines?.checkApplied(snapshot.lastIndex)
-    this.#isRestoring = false
-    this.#diskMachines?.restoring(null)
-    const isMixed = origin !== this.id && this.#diskMachines?.didRestoreKeepFiles === true
-    this.#digests?.restored(isMixed ? mixedOrigin : origin)
-    this.#comparison?.restored(origin, snapshot.size)
-    this.#applier.restored(snapshot.lastIndex, snapshot.lastTerm)
-    this.currency.update()
-    this.replay?.restored(snapshot.lastIndex)
-    this.#events.restored?.(snapshot)
-    this.#service.restored(snapshot.lastIndex)
-  }
-
-  #apply(entry: Entry): 'snapshot' | 'unfinished' | 'waiting' | 'finished' | 'settled' | undefined {
-    const disks = this.#diskMachines
-    if (this.#isRestoring) return disks === null ? 'unfinished' : 'waiting'
-    const wasApplying = this.#machine.isApplying
-    if (this.#snapshotWait.step()) return 'snapshot'
-    this.#comparison?.beforeApply()
-    const outcome = this.#applier.applyStep(entry)
-    if (outcome === null) return disks?.consumeWaitFlag() === true ? 'waiting' : 'unfinished'
-    disks?.checkApplied(entry.index)
-    const settled = disks?.endsBatch(entry.index) ? 'settled' : undefined
-    const progress = wasApplying ? 'finished' : settled
-    this.replay?.applied(entry, outcome)
-    // A changed replay must not outvote an intact member, or start a repair of this one.
-    const isHeld = this.replay?.isUnchecked === true
-    this.#digests?.applied(entry.index, this.#machine.digest, this.#machine.timeMs, isHeld)
-    if (!isHeld && !this.isStopped) this.#comparison?.applied(entry.index)
-    if (this.isStopped) return progress
-    if (this.currency.copy !== 'current') this.currency.update()
-    const mayBeWrong = disks?.mayBeWrong(entry, outcome) ?? false
-    this.#events.applied?.(entry, outcome, mayBeWrong)
-    this.#service.applied(entry, outcome, mayBeWrong)
-    this.#observations.observer?.scheduleReport()
-    return progress
-  }
-
   #notice(notice: Notice): void {
-    this.currency.update()
+    this.catchUp.update()
     this.#service.notice(notice)
     this.#events.noticed?.(notice)
     this.#recentEvents.add(notice, this.#parts.clock.now())
@@ -723,129 +600,4 @@ export class Replica {
   #addressOf(id: ServerId): string {
     return this.#parts.addressOf?.(id) ?? this.state.configuration.addresses.get(id) ?? ''
   }
-}
-
-/* The parts, events and counters of a replica. */
-
-interface ReplicaParts {
-  readonly id: ServerId
-  /** The initial configuration, in use until the log contains one. */
-  readonly configuration: Configuration
-  readonly machine: Runnable
-  readonly clock: Clock
-  readonly storage: Storage
-  readonly transport: Transport
-  readonly random: Random
-  readonly raft?: Partial<RaftOptions>
-  readonly service?: GivenServiceOptions
-  /**
-   * Where snapshots are stored, and when one is due. If null or absent, the log grows without
-   * limit.
-   */
-  readonly snapshots?: ReplicaSnapshots | null
-  /**
-   * Number of entries between two comparisons of the servers' states. Must be the same on all
-   * servers. Null turns the comparison off. The default is 1024.
-   */
-  readonly digestEveryEntries?: number | null
-  /** CRC-32 for the digest, if there is a faster one than the built-in function. */
-  readonly checksum?: Checksum
-  /** Returns a server's current address, which may be newer than that in the configuration. */
-  readonly addressOf?: (id: ServerId) => string
-  /** The address at which this server reaches another, for redirecting clients; null if unknown. */
-  readonly openAddressOf?: (id: ServerId) => string | null
-  /** Identifies the data directory of a connected server; null if unknown. */
-  readonly incarnationOf?: (id: ServerId) => number | null
-  /** Whether this server has accepted a peer's connection. Only such a peer gets commit offers. */
-  readonly isAdmitted?: (id: ServerId) => boolean
-  /** Delays of the event loop, if they are measured. */
-  readonly eventLoop?: () => EventLoopStatus
-  /** Returns the fields of the status that a simulated server does not have. */
-  readonly measured?:
-    | (() => Pick<ServerStatus, 'syncs' | 'certificateExpiresAt' | 'clock'>)
-    | undefined
-  /** The cluster's identity, if the servers have one. */
-  readonly cluster?: () => ClusterStatus
-  readonly events?: Partial<ReplicaEvents>
-  /** An entry that was committed before the start, if one is known. Its loss is reported. */
-  readonly committed?: { readonly index: LogIndex; readonly term: Term } | null
-  /** Keeps what a replay must reproduce. The caller then calls `replay.tick` every second. */
-  readonly replayStorage?: ReplayStorage | undefined
-  /** The on-disk state machines are lost. The replica fetches a full snapshot first. */
-  readonly lacksState?: boolean
-  /** Returns a function that begins the repair after a failure; null if the server must stop. */
-  readonly repairFor?: (error: Error) => (() => void) | null
-}
-
-/** Storage and options for snapshots, both this server's own and those received from a leader. */
-interface ReplicaSnapshots {
-  readonly store: SnapshotStore
-  readonly options?: GivenSnapshotOptions
-}
-
-/** Events of a replica. Each is called as it happens, and must not throw. */
-export interface ReplicaEvents {
-  roleChanged(role: ServerRole, term: Term, why: string): void
-  /** The leader changed, or is unknown now (null). */
-  leaderChanged(leaderId: ServerId | null, term: Term): void
-  /** The server has become current, or has ceased to be: see currency.ts. */
-  currencyChanged(): void
-  /** The leader of `term` has sent the log positions of commands that this server has forwarded. */
-  offered(receipts: readonly Receipt[], term: Term): void
-  /** The state machine applied an entry. If `mayBeWrong`, the result must not reach a client. */
-  applied(entry: Entry, outcome: Outcome, mayBeWrong?: boolean): void
-  /**
-   * The state machine threw `error` for the command at `index`. `applied` follows, as for any
-   * entry.
-   */
-  commandFailed(error: unknown, index: LogIndex): void
-  /** The state machine threw `error` when asked for a snapshot. No snapshot was taken. */
-  snapshotFailed(error: unknown): void
-  /** The disk has failed to store a snapshot, as `text` describes. */
-  snapshotNotStored(text: string): void
-  /** An on-disk state machine has no space for a batch, which it will repeat. */
-  machineLacksSpace(): void
-  /** The state of another server differs from that of this one, as `text` describes. */
-  statesDiffer(text: string): void
-  /** Any other condition that an operator should look at. */
-  warned(code: string, text: string): void
-  /** A snapshot replaced the state machine's state, and the log entries that it covers. */
-  restored(snapshot: Snapshot): void
-  /** The core emitted a notice, such as a role change. */
-  noticed(notice: Notice): void
-  /** The core answered a request made through {@link Replica.driver}. */
-  answered(answer: Answer): void
-  /** The replica stopped for good, because its disk failed for example. No event follows. */
-  stopped(error: Error): void
-}
-
-/** Numbers of messages from other servers that were dropped before they reached the core. */
-interface ReplicaCounters {
-  /** Messages that could not be decoded, or that servers do not send to each other. */
-  invalidMessages: number
-  /** Messages with an impossible term. */
-  termLeaps: number
-}
-
-/*
- * Protection against impossible terms. Terms are safe integers, and each election needs a higher
- * one. If a damaged message or a faulty peer raised the term to the largest safe integer, the
- * cluster could never elect a leader again.
- *
- * An election takes at least a millisecond, so a cluster cannot have had more elections than
- * milliseconds have passed since 1970. This is the limit, and it rises faster than terms do. If the
- * servers' clocks differ by an hour, the servers may disagree about a term after such an attack,
- * for an hour at most.
- */
-
-/** Added to the highest accepted term, for hosts whose clock starts at 0. Enough for years. */
-const termLimitMargin: Term = 2 ** 32
-
-/** Returns the highest term that a server accepts at this time of its clock. */
-export function termMaxAt(now: Milliseconds): Term {
-  return termLimitMargin + Math.floor(now)
-}
-
-export function hasPlausibleTerm({ term }: Message, now: Milliseconds): boolean {
-  return term <= termMaxAt(now)
 }

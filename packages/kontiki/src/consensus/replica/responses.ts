@@ -181,7 +181,9 @@ export class RefusalResponses {
   get #diskFullText(): string {
     const { id, diskIsFull, role } = this.#server.state
     if (diskIsFull || role.kind !== 'leader') return `the disk of ${id} is full`
-    const full = [...role.peers.values()].filter((peer) => peer.diskIsFull).map((peer) => peer.id)
+    const full = [...role.peers.values()]
+      .filter((peer) => peer.health.diskIsFull)
+      .map((peer) => peer.id)
     return `too few servers have room: the disks of ${full.join(', ')} are full`
   }
 

@@ -316,9 +316,9 @@ function peersOf(
     matchIndex: peer.matchIndex,
     nextIndex: peer.nextIndex,
     lag: lastLogIndex - peer.matchIndex,
-    contactMs: elapsedMsSince(peer.provenContactAt, now),
+    contactMs: elapsedMsSince(peer.contact.provenAt, now),
     install: installProgressOf(peer.install),
-    diskIsFull: peer.diskIsFull,
+    diskIsFull: peer.health.diskIsFull,
   }))
 }
 

@@ -319,7 +319,7 @@ export class RunningStore extends LocalConnection {
   /** The additional on-disk state machines, by their names. */
   readonly disks: ServerParts['disks']
   /** Called soon after this member has become current, or has ceased to be. */
-  readonly currencyListeners: Set<() => void>
+  readonly catchUpListeners: Set<() => void>
   readonly #member: GuardedServer['member']
 
   constructor(
@@ -335,7 +335,7 @@ export class RunningStore extends LocalConnection {
     this.connectionSlots = parts.guarded.slots
     this.tls = parts.tls
     this.disks = parts.disks
-    this.currencyListeners = parts.guarded.host.currencyListeners
+    this.catchUpListeners = parts.guarded.host.catchUpListeners
     this.#member = parts.guarded.member
     this.useHost(parts.guarded.host)
   }

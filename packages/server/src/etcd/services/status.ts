@@ -36,9 +36,9 @@ function healthMethods({ store }: EtcdBackend): Methods {
       serverStreaming: async (_, call) => {
         const report = (): void => void call.write(response())
         report()
-        store.currencyListeners.add(report)
+        store.catchUpListeners.add(report)
         if (!call.signal.aborted) await once(call.signal, 'abort')
-        store.currencyListeners.delete(report)
+        store.catchUpListeners.delete(report)
       },
     },
   }

@@ -6,7 +6,8 @@
 import { Fifo } from 'kontiki/internal/base/fifo.js'
 import {
   ConfigurationHistory,
-  LegacyCredit,
+  CourseCredit,
+  InflightWindow,
   Log,
   type Peer,
 } from 'kontiki/internal/consensus/raft/index.js'
@@ -44,19 +45,13 @@ const bookkeeping = [
 /** Without clocks, every wait is over, and each contact has the same time. */
 const timers = ['electionDeadline', 'leaderContactAt', 'delayedBefore']
 
-/** Only the course's protocol reads these, and a peer that has echoed an id never returns to it. */
-const courseProtocolFields = new Set([
-  'credit',
-  'unanswered',
-  'latestCover',
-  'latestSentAt',
-  'latestWasHeartbeat',
-])
-
-function isBookkeepingOfPeer(peer: Peer, field: string): boolean {
-  // This is only compared with the index of the peer's removal, which will be higher.
-  if (field === 'knownCommit') return peer.departsAt === null
-  return peer.echoes === true && courseProtocolFields.has(field)
+/** Returns a field of a peer, without the bookkeeping that its other fields make irrelevant. */
+function reducedFieldOf(peer: Peer, field: keyof Peer): unknown {
+  // Only the course's protocol reads this, and a peer that has echoed an id never returns to it.
+  if (field === 'course' && peer.echoes === true) return null
+  // `known` is only compared with the index of the peer's removal, which will be higher.
+  if (field === 'commit' && peer.departsAt === null) return { ...peer.commit, known: 0 }
+  return peer[field]
 }
 
 const ignoredFields = {
@@ -146,13 +141,12 @@ class ValueHash {
       this.#addList(content)
       return
     }
-    const peer = 'echoes' in object ? (object as Peer) : null
+    const peer = this.#reducesPeers && 'echoes' in object ? (object as Peer) : null
     for (const field in object) {
       if (this.#ignoredFields.has(field)) continue
-      if (peer !== null && this.#reducesPeers && isBookkeepingOfPeer(peer, field)) continue
-      this.add((object as Record<string, unknown>)[field])
+      if (peer === null) this.add((object as Record<string, unknown>)[field])
+      else this.add(reducedFieldOf(peer, field as keyof Peer))
     }
-    if (peer !== null) this.#addList(peer.inflight)
     this.#fingerprint.mix(marker.end)
   }
 }
@@ -161,8 +155,9 @@ class ValueHash {
 function privateContentOf(object: object): readonly unknown[] | null {
   if (object instanceof Map) return [...object]
   if (object instanceof Set) return [...object].sort()
-  if (object instanceof LegacyCredit) return object.counts
+  if (object instanceof CourseCredit) return object.counts
   if (object instanceof ConfigurationHistory) return [object.newestIndex, object.previous]
+  if (object instanceof InflightWindow) return object.requests
   if (object instanceof Log) return contentOfLog(object)
   if (!(object instanceof Fifo)) return null
   const items = object.takeAll()

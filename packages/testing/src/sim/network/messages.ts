@@ -67,7 +67,7 @@ export class SimNetwork<M = Message> {
   /**
    * Index of the first server that supports only the course's basic messages (Listing 1). Messages
    * from and to such servers are not repeated: their answers are indistinguishable, so a duplicate
-   * would be counted wrongly (legacy-peer.ts).
+   * would be counted wrongly (course-peer.ts).
    */
   readonly #firstForeignServer: number
   repeated = 0

@@ -160,9 +160,9 @@ function roleOf({ role }: RaftState): string {
 function peerLines({ role }: RaftState): string[] {
   if (role.kind !== 'leader') return ['has no peers, because it is not the leader']
   return [...role.peers.values()].map((peer) => {
-    const { id, nextIndex, matchIndex, inflightMessages } = peer
+    const { id, nextIndex, matchIndex, inflight } = peer
     const place = `nextIndex ${nextIndex}, matchIndex ${matchIndex}`
-    const requests = counted(inflightMessages, 'request')
+    const requests = counted(inflight.requests.length, 'request')
     return `sees ${id}: ${place}, ${replicationModeText(peer)}, ${requests} unanswered`
   })
 }

@@ -80,7 +80,7 @@ const weightedCommands: readonly WeightedCommand[] = [
 
 /**
  * The `repeat` command. Not used with servers of another implementation: their responses have no
- * request id, so a duplicate would be counted wrongly; see legacy-peer.ts.
+ * request id, so a duplicate would be counted wrongly; see course-peer.ts.
  */
 const repeatCommand: WeightedCommand = { weight: 8, line: (dice) => `repeat ${dice.link()} #1` }
 

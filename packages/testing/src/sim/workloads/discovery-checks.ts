@@ -81,7 +81,7 @@ export class DiscoveryChecks extends WorldPart implements Workload {
       ? 2 * (leader.state?.options.electionTimeoutMaxMs ?? 0)
       : this.#platform.replaceAfterMs
     const silentMs =
-      (leader.running?.process.now() ?? 0) - (peers.get(id)?.provenContactAt ?? Infinity)
+      (leader.running?.process.now() ?? 0) - (peers.get(id)?.contact.provenAt ?? Infinity)
     return silentMs < limitMs || now - faults.healthySince(id, leader.id) > reconnectMs
   }
 

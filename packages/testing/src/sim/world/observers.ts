@@ -134,7 +134,7 @@ export class TrafficObserver {
 
   #recordInflightCoverage({ role, options }: RaftState, to: string): void {
     if (role.kind !== 'leader') return
-    const inflight = role.peers.get(to)?.inflightMessages ?? 0
+    const inflight = role.peers.get(to)?.inflight.requests.length ?? 0
     if (inflight > 1) this.#marks.hit('several messages on their way to one peer')
     if (inflight >= options.inflightMessagesMax && inflight > 1) this.#marks.hit('window full')
   }

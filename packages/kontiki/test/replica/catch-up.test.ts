@@ -1,6 +1,6 @@
 /** When a member is current, in simulated time. */
 import { expect, test } from 'vitest'
-import { Currency } from '../../src/consensus/replica/catch-up.ts'
+import { CatchUp } from '../../src/consensus/replica/catch-up.ts'
 import { ledCluster } from '../raft/timed-cluster.ts'
 import { ReplicaWorld, type TestServer } from './replicas.ts'
 
@@ -17,7 +17,7 @@ function startWorld() {
 /** Lets time pass, and returns each state in which the copy of a server was meanwhile. */
 function copiesDuring(world: ReplicaWorld, { replica }: TestServer, ms: number): string[] {
   const seen = new Set<string>()
-  for (const end = world.now + ms; world.now < end; world.run(5)) seen.add(replica.currency.copy)
+  for (const end = world.now + ms; world.now < end; world.run(5)) seen.add(replica.catchUp.copy)
   return [...seen]
 }
 
@@ -29,7 +29,7 @@ test('a restarted member is current only once it has applied what a leader has c
   expect(copiesDuring(world, restarted, 3000)).toEqual(['replaying'])
   expect(restarted.replica.status().notCurrent).toContain('has no leader')
   world.cutOff.clear()
-  world.runUntil(() => restarted.replica.currency.copy === 'current', 'it is current')
+  world.runUntil(() => restarted.replica.catchUp.copy === 'current', 'it is current')
   expect(restarted.replica.lastApplied).toBe(leader.replica.lastApplied)
   expect(restarted.replica.status()).not.toHaveProperty('notCurrent')
 })
@@ -60,88 +60,88 @@ function followerAlone() {
   const applier = { lastApplied: state.log.lastIndex, lastAppliedTerm: term }
   const time = { ms: 0 }
   const changes: string[] = []
-  const changed = () => void changes.push(currency.copy)
-  const currency = new Currency({ state, applier, lacksState: false, now: () => time.ms, changed })
+  const changed = () => void changes.push(catchUp.copy)
+  const catchUp = new CatchUp({ state, applier, lacksState: false, now: () => time.ms, changed })
   const hear = (leaderCommit: number, prevLogIndex = state.log.lastIndex, inTerm = term) => {
     const fields = { term: inTerm, prevLogIndex, prevLogTerm: term, entries: [], leaderCommit }
-    currency.received({ kind: 'appendEntriesRequest', from: leader.id, ...fields } as never)
+    catchUp.received({ kind: 'appendEntriesRequest', from: leader.id, ...fields } as never)
   }
   const apply = (lastApplied: number, afterMs: number, lastAppliedTerm = term) => {
     time.ms += afterMs
     Object.assign(applier, { lastApplied, lastAppliedTerm })
-    currency.update()
+    catchUp.update()
   }
-  return { currency, time, changes, term, hear, apply }
+  return { catchUp, time, changes, term, hear, apply }
 }
 
 test('a gap that lasts shows that the member needs a copy, and pings do not hide it', () => {
-  const { currency, time, changes, hear } = followerAlone()
+  const { catchUp, time, changes, hear } = followerAlone()
   hear(1)
   for (; time.ms <= 2000; time.ms += 50) {
     hear(500, 400)
     hear(500, 0)
-    expect(currency.copy).toBe('current')
+    expect(catchUp.copy).toBe('current')
   }
   hear(500, 400)
   expect(changes).toEqual(['current', 'behind'])
-  expect(currency.problem).toContain('it has applied 1 of 500 entries')
+  expect(catchUp.problem).toContain('it has applied 1 of 500 entries')
 })
 
 test.each([
   [2, 'current'],
   [400, 'behind'],
 ])('after a long time without a leader, a gap up to entry %i leaves it %s', (index, expected) => {
-  const { currency, time, hear } = followerAlone()
+  const { catchUp, time, hear } = followerAlone()
   hear(1)
   time.ms += 2500
   hear(index, index)
-  expect(currency.copy).toBe(expected)
+  expect(catchUp.copy).toBe(expected)
   time.ms += 2500
   hear(index, index)
-  expect(currency.copy).toBe('behind')
+  expect(catchUp.copy).toBe('behind')
 })
 
 test("a new leader's low commit index is not enough, and an old leader's does not count", () => {
-  const { currency, term, hear, apply } = followerAlone()
+  const { catchUp, term, hear, apply } = followerAlone()
   hear(1, 1, term - 1)
   hear(0, 1, term + 1)
   apply(7, 10)
-  expect(currency.copy).toBe('behind')
+  expect(catchUp.copy).toBe('behind')
   apply(8, 10, term + 1)
-  expect(currency.copy).toBe('current')
+  expect(catchUp.copy).toBe('current')
 })
 
 test('after a long catch-up, a member also applies the entries that were added meanwhile', () => {
-  const { currency, hear, apply } = followerAlone()
+  const { catchUp, hear, apply } = followerAlone()
   hear(1000)
   hear(1300)
   apply(1000, 30_000)
   hear(1330)
   apply(1300, 3000)
-  expect(currency.copy).toBe('behind')
+  expect(catchUp.copy).toBe('behind')
   hear(1333)
   apply(1330, 300)
-  expect(currency.copy).toBe('current')
+  expect(catchUp.copy).toBe('current')
 })
 
 test('a member becomes current although each write takes 10 seconds on all members', () => {
-  const { currency, hear, apply } = followerAlone()
+  const { catchUp, hear, apply } = followerAlone()
   hear(2)
   for (const index of [2, 3]) {
     hear(index + 1)
     apply(index, 10_000)
   }
-  expect(currency.copy).toBe('current')
+  expect(catchUp.copy).toBe('current')
 })
 
 test('a member that has lost data has no copy until it is current again', () => {
-  const { currency, changes, hear, apply } = followerAlone()
+  const { catchUp, changes, hear, apply } = followerAlone()
   hear(1)
-  currency.lostData()
-  currency.update()
+  catchUp.lostData()
+  catchUp.update()
   hear(5)
   apply(4, 10)
-  expect(currency.copy).toBe('missing')
+  expect(catchUp.copy).toBe('missing')
   apply(5, 10)
   expect(changes).toEqual(['current', 'missing', 'current'])
 })

@@ -4,7 +4,7 @@
  */
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { LegacyCredit } from '../../src/consensus/raft/index.ts'
+import { CourseCredit } from '../../src/consensus/raft/index.ts'
 
 /** What a leader sees, in its order: it sends a datagram, or receives a success. */
 type Event = { readonly sent: number } | 'success'
@@ -55,7 +55,7 @@ function byTheRule(events: readonly Event[]): number {
 }
 
 function creditOf(events: readonly Event[]): number {
-  const credit = new LegacyCredit()
+  const credit = new CourseCredit()
   for (const event of events) {
     if (event === 'success') credit.succeeded()
     else credit.sent(event.sent)
@@ -103,7 +103,7 @@ describe('the certain index', () => {
   test('never goes back', () => {
     fc.assert(
       fc.property(events(100, 20), (seen) => {
-        const credit = new LegacyCredit()
+        const credit = new CourseCredit()
         let certain = 0
         for (const event of seen) {
           if (event === 'success') credit.succeeded()
@@ -123,7 +123,7 @@ describe('the certain index', () => {
     })
     fc.assert(
       fc.property(fc.array(datagram, { maxLength: 60 }), (datagrams) => {
-        const credit = new LegacyCredit()
+        const credit = new CourseCredit()
         // Answers arrive `delay` datagrams later, so in any order. Some never do.
         for (let time = 0; time < 120; time++) {
           const now = datagrams[time]
@@ -140,13 +140,13 @@ describe('the certain index', () => {
   })
 
   test('for example: one success among covers 3, 7, 7 proves 3; two prove 7', () => {
-    const credit = new LegacyCredit()
+    const credit = new CourseCredit()
     for (const cover of [7, 3, 7]) credit.sent(cover)
     expect([credit.succeeded(), credit.succeeded(), credit.succeeded()]).toEqual([3, 7, 7])
   })
 
   test('needs one more answer than there were repeated heartbeats before it grows', () => {
-    const credit = new LegacyCredit()
+    const credit = new CourseCredit()
     for (let i = 0; i < 100; i++) credit.sent(5)
     credit.sent(9)
     for (let i = 0; i < 100; i++) expect(credit.succeeded()).toBe(5)
@@ -158,7 +158,7 @@ describe('with more different covers than are kept', () => {
   test('the certain index may be lower than by the rule, never higher, and still arrives', () => {
     fc.assert(
       fc.property(fc.array(fc.nat({ max: 50 }), { minLength: 1, maxLength: 20 }), (gaps) => {
-        const credit = new LegacyCredit()
+        const credit = new CourseCredit()
         const sent: number[] = []
         let cover = 0
         for (let i = 0; i < 6000; i++) {
