@@ -26,7 +26,7 @@ import { copyTarballs } from '../harness/packed-project.ts'
 import { Program } from '../harness/running.ts'
 import { freePorts } from '../harness/waiting.ts'
 import { readText, root } from '../tidy/tree.ts'
-import { blocksOf } from './pages.ts'
+import { blocksOf, outputsOf } from './pages.ts'
 import { withoutTypes } from './without-types.ts'
 
 const run = promisify(execFile)
@@ -283,7 +283,6 @@ test('the tour runs', async () => {
 
 describe('the examples, copied beside the installed tarball,', () => {
   const readme = readFileSync(join(root, 'examples/README.md'), 'utf8')
-  const printed = [...readme.matchAll(/^## \[(\S+)\].*?^```\n(.*?)^```$/gms)]
 
   beforeAll(async () => {
     cpSync(join(modules, 'kontiki/examples'), join(folder, 'user/examples'), { recursive: true })
@@ -309,18 +308,15 @@ describe('the examples, copied beside the installed tarball,', () => {
     expect(ended).toMatchObject({ status: 0, stdout: expect.stringContaining('Ada'), stderr: '' })
   })
 
-  test.each(printed.map(([, file, stdout]) => [file, stdout]))(
-    'print what their README shows: %s',
-    async (file, stdout) => {
-      const env = { PORTS: (await freePorts(3)).join(',') }
-      const options = { cwd: join(folder, 'user'), env, hasGroup: true }
-      const path = join(options.cwd, `examples/${file}`.replace(/\.mts$/, '.mjs'))
-      // Node 20 cannot run TypeScript.
-      if (file?.endsWith('.mts')) writeFileSync(path, withoutTypes(readText(`examples/${file}`)))
-      const ended = await new Program([process.execPath, path], options).end(170_000)
-      expect(ended).toMatchObject({ status: 0, stdout, stderr: '' })
-    },
-  )
+  test.each(outputsOf(readme))('print what their README shows: %s', async (file, stdout) => {
+    const env = { PORTS: (await freePorts(3)).join(',') }
+    const options = { cwd: join(folder, 'user'), env, hasGroup: true }
+    const path = join(options.cwd, `examples/${file}`.replace(/\.mts$/, '.mjs'))
+    // Node 20 cannot run TypeScript.
+    if (file.endsWith('.mts')) writeFileSync(path, withoutTypes(readText(`examples/${file}`)))
+    const ended = await new Program([process.execPath, path], options).end(170_000)
+    expect(ended).toMatchObject({ status: 0, stdout, stderr: '' })
+  })
 })
 
 describe('a program that embeds Kontiki', () => {
