@@ -189,7 +189,7 @@ test('the manual has each page that a message names, and lacks those for contrib
   const named = files
     .filter((path) => /^bin\/|\/commonjs\//.test(path))
     .flatMap((path) => textOf('kontiki', path).match(/\bdocs\/[\w/-]+\.md/g) ?? [])
-  expect(named).toContain('docs/guide/serve.md')
+  expect(named).toContain('docs/operations/serve.md')
   expect(named.filter((path) => !files.includes(path))).toEqual([])
   expect(files).not.toContain('CONTRIBUTING.md')
   expect(textOf('kontiki', 'docs/reference/api.md')).toContain('### openStore')
@@ -267,7 +267,7 @@ test('the program has the commands of a clone, and the files that they name', as
     const text = await help(home, command)
     for (const path of text.match(/\b(bin|course|docs|test)\/[\w/-]+\.\w+/g) ?? []) named.add(path)
   }
-  expect(named).toContain('docs/guide/serve.md')
+  expect(named).toContain('docs/operations/serve.md')
   expect([...named].filter((path) => !existsSync(join(home, path)))).toEqual([])
   expect(await help(home, 'serve')).toMatch(/The documents are in .*node_modules.kontiki.\n$/)
   const sim = ['sim', '--seeds', '1', '--minutes', '0.05']
