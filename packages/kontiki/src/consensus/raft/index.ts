@@ -1,6 +1,7 @@
 /**
- * The Raft algorithm as a pure state machine: inputs go in, and effects come out. Begin with
- * state.ts. Programs import a part of this folder as `kontiki/raft`.
+ * The Raft algorithm as a pure state machine: inputs go in, and effects come out. Programs import
+ * a part of it as `kontiki/raft`. Figure 2 of the paper is in state.ts, raft.ts, election.ts,
+ * append-entries.ts and replication.ts.
  */
 export {
   type AcknowledgedState,
