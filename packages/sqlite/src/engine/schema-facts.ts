@@ -60,6 +60,8 @@ const foreignKeysQuery = `SELECT key."table", s.name, key."from", key."to", key.
   FROM sqlite_schema s, pragma_foreign_key_list(s.name) key
   WHERE s.type = 'table' AND instr(lower(s.sql), 'references')`
 
+const oldFullTextPattern = /\busing\s+["'`[]?fts[34]\b/i
+
 export class SchemaFacts {
   readonly prepare: (sql: string) => Prepared
   readonly #tables = new Map<string, TableFacts>()
@@ -71,6 +73,7 @@ export class SchemaFacts {
   #foreignKeys: ForeignKey[] | undefined
   #tablesWithTriggers: Set<string> | undefined
   #hasNumberInIndex: boolean | undefined
+  #mentionsLastRowid: boolean | undefined
   #views: string[] | undefined
   #virtualTables: VirtualTable[] | undefined
 
@@ -159,6 +162,18 @@ export class SchemaFacts {
       .all()
       .map(([name, definition]) => ({ name: String(name), definition: String(definition) }))
     return this.#virtualTables
+  }
+
+  /** Whether there is an FTS3 or FTS4 index, which resets the last rowid at a savepoint. */
+  hasOldFullText(): boolean {
+    return this.virtualTables().some(({ definition }) => oldFullTextPattern.test(definition))
+  }
+
+  /** Whether any definition, such as that of a trigger, mentions `last_insert_rowid`. */
+  mentionsLastRowid(): boolean {
+    const sql = "SELECT 1 FROM sqlite_schema WHERE sql LIKE '%last_insert_rowid%'"
+    this.#mentionsLastRowid ??= this.prepare(sql).get() !== undefined
+    return this.#mentionsLastRowid
   }
 
   #conditionSql(table: string, index: IndexFacts | null, count: number): string {
