@@ -56,7 +56,8 @@ describe.each(['a member', 'a client'])('a transaction of %s', (kind) => {
     const unique = { code: 'SQLITE_CONSTRAINT_UNIQUE' }
     await expect(tx.run('INSERT OR FAIL INTO once VALUES (2), (1)')).rejects.toMatchObject(unique)
     await expect(tx.run('COMMIT')).rejects.toMatchObject({ code: 'REFUSED' })
-    await expect(tx.run('RELEASE statement')).rejects.toThrow('no such savepoint')
+    await expect(tx.run('RELEASE statement')).rejects.toThrow('no such savepoint: statement')
+    await expect(tx.run('ROLLBACK TO _own')).rejects.toThrow('no such savepoint: _own')
     const batch = [{ sql: 'INSERT INTO once VALUES (3)' }, { sql: 'SELECT 1', expectRows: 2 }]
     await expect(tx.batch(batch)).rejects.toMatchObject({ code: 'CONDITION_FAILED', statement: 1 })
     await expect(tx.batch([{ sql: 'SAVEPOINT a' }])).rejects.toThrow('inside a batch')
