@@ -32,7 +32,12 @@ export const meteredMsMax = 5
 /** Each row could receive the parameters. */
 const valuesLengthMax = 64 * 1024
 
-/** After each stop in a row, a query goes straight to a helper for twice as many runs. */
+/**
+ * A stopped run costs as much as many requests to a helper. So after a stop, a query goes straight
+ * to a helper for some runs, and after each further stop for twice as many. A single stop is
+ * excused if the run before it has succeeded.
+ */
+const skippedRunsMin = 16
 const skippedRunsMax = 64
 /** Some ORMs write values into the SQL. Queries that differ only in those share their stops. */
 const literals = /'[^']*'|\b\d+/g
@@ -110,7 +115,7 @@ export class MeteredQueries {
     const known = this.#queries.get(key)
     if (known !== undefined) return known
     const shape = `${planned.join()}\0${original.sql.replace(literals, '?')}`
-    const skips = memoized(this.#skipsByShape, shape, () => ({ left: 0, next: 0 }))
+    const skips = memoized(this.#skipsByShape, shape, () => ({ left: 0, next: skippedRunsMin }))
     const unmetered = { ...withoutMeter, prepared: original.prepared, skips }
     // A run that is skipped needs no analysis.
     if (skips.left > 0) return unmetered
@@ -138,7 +143,7 @@ export class MeteredQueries {
     } catch {
       // A helper repeats the query, and reports the error if there is one.
       skips.left = skips.next
-      skips.next = Math.min(2 * skips.next || 1, skippedRunsMax)
+      skips.next = Math.min(2 * skips.next || skippedRunsMin, skippedRunsMax)
       return null
     } finally {
       prepared.release(values)

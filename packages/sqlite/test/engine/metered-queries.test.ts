@@ -211,15 +211,15 @@ test('a scan whose values are in its SQL is not analyzed for each of them', () =
     expect(read(sql)).toBeNull()
     return connection.preparations > preparations
   }
-  const ids = Array.from({ length: 20 }, (_, id) => id)
-  expect(ids.filter(isAnalyzed)).toEqual([0, 1, 3, 6, 11])
+  const ids = Array.from({ length: 190 }, (_, id) => id)
+  expect(ids.filter(isAnalyzed)).toEqual([0, 17, 50, 115, 180])
 })
 
 test('a query that keeps being stopped is skipped for a while, but not after one stop', () => {
   const isRead = (offset: number) =>
     read('SELECT score FROM posts LIMIT 1 OFFSET ?', [offset]) !== null
-  expect([9000, 0, 9000, 0].map(isRead)).toEqual([false, true, false, true])
-  expect([9000, 9000, 0, 0].map(isRead)).toEqual([false, false, false, true])
+  expect([0, 9000, 0, 9000, 0].map(isRead)).toEqual([true, false, true, false, true])
+  expect([9000, 9000, ...Array<number>(20).fill(0)].findIndex(isRead)).toBe(2 + 16)
 })
 
 test('a page follows a change of its table', () => {

@@ -29,6 +29,7 @@ test('a page in a transaction sees its writes, and a stopped page leaves them in
   const engine = open()
   const read = (step: number) => engine.attempt((executor) => executor.run(page, [step], Infinity))
   engine.connection.driver.exec('BEGIN; INSERT INTO items VALUES (30000)')
+  expect(read(100)).not.toBeNull()
   expect(read(9000)).toBeNull()
   expect(read(100)?.[1]).toEqual([[30_000], [20_000]])
 })
