@@ -70,7 +70,8 @@ export class RefusedCopyWatch {
         earlierRuns = null
         return
       }
-      if (leaderId === null) return
+      // A leader waits for no copy, and the query would start a helper process.
+      if (leaderId === null || leaderId === this.#server.id) return
       const sidesByRun = await this.#readDifferences()
       earlierRuns ??= new Set(sidesByRun.keys())
       for (const run of earlierRuns) sidesByRun.delete(run)

@@ -41,9 +41,11 @@ export async function createsNothing(all: string[], route: Route, end: Deadline)
 
 /** Returns the schema that the database has; with `text`, only the objects that it names. */
 export function currentSchema(route: Route, deadline: Deadline, text = ''): Promise<Schema> {
-  return allRows(`${schemaQuery} AND (?1 = '' OR instr(?1, name))`, async (sql) => {
+  // A query with `instr` always needs a helper process, whose start a first migration would await.
+  const [condition, params] = text === '' ? ['', []] : [' AND instr(?, name)', [text]]
+  return allRows(schemaQuery + condition, async (sql) => {
     const { settings } = deadline
-    const query = encode([sql, [text], false, Math.min(settings.timeoutMs, 2 ** 31)])
+    const query = encode([sql, params, false, Math.min(settings.timeoutMs, 2 ** 31)])
     return decodeResponse(await route.query(query, settings)) as PackedTable
   }).then(schemaOf)
 }
