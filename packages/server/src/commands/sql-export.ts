@@ -16,8 +16,8 @@ import {
 } from '@kontiki/sqlite/internal'
 import { isOutOfSpace, noSpaceText, sizeText } from 'kontiki/internal/base/space.js'
 import { syncPath } from 'kontiki/internal/cluster/disk/index.js'
-import { systemReason } from '../cli/errors.ts'
-import { printLines, printSql, showProgress } from '../cli/output.ts'
+import { complain, systemReason } from '../cli/errors.ts'
+import { printSql, showProgress } from '../cli/output.ts'
 import { interruptible } from '../cli/signals.ts'
 import { isSqliteFile } from './backup-databases.ts'
 import { newPartialPath, requireReplaceable } from './output-file.ts'
@@ -54,7 +54,8 @@ async function saveFile(path: string, source: ExportSource, signal: AbortSignal)
     replaceDatabase(compact, target)
     await syncPath(dirname(target))
   })
-  printLines([`${path}: ${sizeText(sizeOf(path))}`])
+  // Standard output may be receiving a dump or JSON from the same script.
+  complain(path, sizeText(sizeOf(path)))
 }
 
 async function printDump(source: ExportSource, signal: AbortSignal): Promise<void> {

@@ -21,7 +21,8 @@ async function open(workplace: Workplace, name: string) {
   await db.ready()
   const shell = async (script: string): Promise<string> => {
     const ended = await workplace.run(['sql', '--servers', address], script)
-    expect(ended, name).toMatchObject({ status: 0, stderr: '' })
+    const stderr = script.startsWith('.backup') ? expect.stringMatching(/^export\.sqlite: /) : ''
+    expect(ended, name).toMatchObject({ status: 0, stderr })
     return ended.stdout
   }
   const content = async (): Promise<Record<string, unknown>> => {

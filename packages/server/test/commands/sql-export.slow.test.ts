@@ -34,7 +34,9 @@ async function startServer() {
   const pathOf = (name: string): string => join(store.workplace.folder, name)
   const shell = async (...args: string[]): Promise<string> => {
     const ended = await store.run(['sql', ...args])
-    expect(ended).toMatchObject({ status: 0, stderr: '' })
+    const isBackup = args.some((arg) => arg.startsWith('.backup'))
+    const stderr = isBackup ? expect.stringMatching(/^.+\.db: [\d.]+ \w+\n$/) : ''
+    expect(ended).toMatchObject({ status: 0, stderr })
     return ended.stdout
   }
   const partialFiles = () => readdirSync(pathOf('.')).filter((name) => name.endsWith('.part'))
@@ -57,6 +59,7 @@ test('a file and a dump have the content of the database, and load into new clus
   expect(bytes).not.toMatch(/kontiki|erased/)
   expect(bytes.length).toBeLessThan(100_000)
   const dump = await shell('.dump')
+  expect(await shell('.backup second.db\n.dump')).toBe(dump)
   const schema = await shell('.schema')
   expect(schema).toContain('(\n\tslug TEXT')
   expect(schema).not.toContain('search_data')
