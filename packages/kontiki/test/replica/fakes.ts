@@ -16,6 +16,7 @@ import {
   type RaftOptions,
 } from '../../src/consensus/raft/index.ts'
 import { RaftDriver } from '../../src/consensus/replica/index.ts'
+import type { SnapshotParts } from '../../src/consensus/replica/snapshots.ts'
 import { entriesOf } from '../raft/harness.ts'
 import { accepted, vote } from '../raft/messages.ts'
 
@@ -130,6 +131,7 @@ export interface RigSetup {
   readonly options?: Partial<RaftOptions>
   readonly apply?: (entry: Entry) => unknown
   readonly encode?: (message: Message) => Uint8Array
+  readonly snapshots?: SnapshotParts
 }
 
 /** One server with fake ports. */
@@ -161,6 +163,7 @@ export class Rig {
       clock: this.clock,
       storage: this.storage,
       transport: this.transport,
+      snapshots: setup.snapshots ?? null,
       encode: setup.encode ?? ((message) => utf8Encode(JSON.stringify(message))),
       apply: (entry) => {
         this.log.push(`apply ${entry.index}`)

@@ -4,6 +4,8 @@
  */
 import { describe, expect, test } from 'vitest'
 import { utf8Encode } from '../../src/base/bytes.ts'
+import { defaultSnapshotOptions } from '../../src/consensus/replica/snapshots.ts'
+import { MemorySnapshots } from '../../src/consensus/storage/memory.ts'
 import { accepted, appendEntries, requestVote, vote } from '../raft/messages.ts'
 import { leadingRig, Rig } from './fakes.ts'
 
@@ -135,6 +137,36 @@ describe('the application', () => {
     rig.clock.turn()
     expect(turns).toEqual([15, 30])
     expect(rig.applied.map(({ index }) => index)).toEqual(entries.map((_, i) => i + 1))
+    expect(rig.fatal).toEqual([])
+  })
+
+  test('ends with a batch of SQL if a snapshot waits for it, so that the snapshot begins', () => {
+    const takenAt: number[] = []
+    // Each batch has three entries, and the next one begins at once.
+    const isInBatch = (count: number): boolean => count % 3 !== 0
+    const source = {
+      isApplying: () => isInBatch(rig.applied.length),
+      take: () => {
+        takenAt.push(rig.applied.length)
+        return []
+      },
+      restore: () => {},
+    }
+    const store = new MemorySnapshots((callback) => rig.clock.soon(callback))
+    const rig: Rig = new Rig({
+      apply: ({ index }) => (isInBatch(index) ? undefined : 'settled'),
+      snapshots: { source, store, options: defaultSnapshotOptions },
+    }).start()
+    const entries = Array<number>(8).fill(1)
+    rig.receive(appendEntries('s2', { term: 1, entries, leaderCommit: 1 }))
+    rig.clock.turn()
+    rig.storage.finishAll()
+    rig.server.takeSnapshot()
+    expect(takenAt).toEqual([])
+    rig.receive(appendEntries('s2', { term: 1, entries, leaderCommit: 8 }))
+    rig.clock.turn()
+    expect(takenAt).toEqual([3])
+    expect(rig.applied).toHaveLength(8)
     expect(rig.fatal).toEqual([])
   })
 
