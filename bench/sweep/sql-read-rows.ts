@@ -26,8 +26,9 @@ async function measureReads(trial: Trial, n: number, access: Access): Promise<vo
     equal(rows.length, n)
     equal(rows.at(-1)?.id, n)
   }
-  await trial.time('the first scan, of 200 rows', async () => {
-    equal((await db.get('SELECT count(stock) AS n FROM items WHERE id <= 200'))?.n, 200)
+  // This row includes the start of a helper process, unless the table is small.
+  await trial.time('the first scan of the table', async () => {
+    equal((await db.get('SELECT count(stock) AS n FROM items'))?.n, n)
   })
   if (access !== 'client') {
     await trial.time('all rows', async () => checkAll(await db.all('SELECT * FROM items')))
