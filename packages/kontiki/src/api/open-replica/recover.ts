@@ -21,7 +21,9 @@ export interface RecoverSettings {
 
 /** The last entry that `recoverReplica` has copied. */
 export interface RecoveredLog {
+  /** The entry's index in the log. */
   readonly lastIndex: number
+  /** The entry's term. */
   readonly lastTerm: number
 }
 
