@@ -122,14 +122,12 @@ test('an answer to a request of an earlier term proves nothing in a later one', 
 
   bench.receive(accepts)
   const { role } = bench.elapse(1).state
-  const before = role.kind === 'leader' ? { ...role.peers.get('s2') } : null
+  const copyOfPeer = () => (role.kind === 'leader' ? structuredClone(role.peers.get('s2')) : null)
+  const before = copyOfPeer()
   const notices = bench.notices.length
   bench.sent = []
   bench.receive(refuses)
-  expect(role.kind === 'leader' && { ...role.peers.get('s2') }).toEqual({
-    ...before,
-    unanswered: 0,
-  })
+  expect(copyOfPeer()).toEqual({ ...before, course: { ...before?.course, unanswered: 0 } })
   expect(bench.sent).toEqual([])
   expect(bench.notices.length).toBe(notices)
 })
