@@ -21,6 +21,8 @@ const escaped = '<b>"a\\\\u000a\\u001b[2J\\u202e} 1'
 async function open() {
   const { store: member, port } = await openMember({ timeoutMs: 60_000 })
   onTestFinished(() => member.close())
+  // The setting reaches only the server. Calls of several requests, such as `add`, use this one.
+  member.timeoutMs = 60_000
   const store = new Store(member, jsonCodec())
   const { audited, post, call } = await openConsole(member)
   const health = (user = '') => {
