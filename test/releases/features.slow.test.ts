@@ -122,6 +122,7 @@ test('a majority activates the features of the last release before a write', pat
   await a.put('key', 1)
   await a.get('key')
   expect(inactiveOf(a).filter((name) => !name.startsWith('machines.counter.'))).toEqual([
+    'dataDeletions',
     'machines.db.disk.revision-6',
   ])
 })

@@ -284,7 +284,7 @@ test.each([
   },
 )
 
-test('the log is rebuilt too if the leader does not know requests for its state', async () => {
+test('the log stays while the requests for the state are lost', async () => {
   const ledgers = await Ledgers.start()
   const { receive } = Replica.prototype
   const spy = vi.spyOn(Replica.prototype, 'receive')
@@ -292,21 +292,6 @@ test('the log is rebuilt too if the leader does not know requests for its state'
   spy.mockImplementation(function (this: Replica, bytes, from) {
     const { kind } = decodeFromReplica(bytes, from, this.id)
     if (kind !== 'stateRequest') receive.call(this, bytes, from)
-  })
-  ledgers.loseFiles('c')
-  await ledgers.reach(3)
-  expect(await hasRebuiltLog(ledgers)).toBe(true)
-})
-
-test('the log stays if requests are lost after the leader has answered one', async () => {
-  const ledgers = await Ledgers.start()
-  const { receive } = Replica.prototype
-  const spy = vi.spyOn(Replica.prototype, 'receive')
-  onTestFinished(() => spy.mockRestore())
-  let requests = 0
-  spy.mockImplementation(function (this: Replica, bytes, from) {
-    const { kind } = decodeFromReplica(bytes, from, this.id)
-    if (kind !== 'stateRequest' || ++requests === 1) receive.call(this, bytes, from)
   })
   ledgers.loseFiles('c')
   await ledgers.cluster.sleep(15_000)

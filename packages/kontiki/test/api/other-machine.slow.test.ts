@@ -127,7 +127,9 @@ test('the record can be changed for a machine that reads the data of another kin
   // By default, the damaged record is restored from its copy.
   await expect(open()).rejects.toThrow(`write the word stateMachine into ${record}`)
   writeFileSync(record, 'stateMachine')
-  const server = await open()
+  // This machine gives the old command another result.
+  const snapshots = { acceptChangedReplay: true }
+  const server = await openServer({ ...settings, raft: quick, stateMachine, snapshots })
   onTestFinished(() => server.close())
   expect(await server.query(null)).toBeGreaterThan(0)
 })
