@@ -23,7 +23,7 @@ const program = `
 
 test.each([false, true])('a bundle frees a released slab; minified: %s', async (minify) => {
   const { output } = await build({
-    input: join(import.meta.dirname, '../../src/store/slabs.ts'),
+    input: join(import.meta.dirname, '../../src/store/machine/slabs.ts'),
     write: false,
     output: { format: 'iife', name: 'store', minify },
   })
