@@ -1,6 +1,26 @@
 /**
  * The benchmark `etcd`: the same workloads through the same client, against Kontiki and etcd. Each
- * round starts new clusters, which take turns. ../peers/etcd has the client.
+ * round starts new clusters, which take turns. ../peers/etcd has the client. For another version of
+ * etcd, put it first in `PATH`.
+ *
+ * One client on all three endpoints stores 10,000 objects of 2 KiB, and then runs the workloads
+ * three times. The number in a name is the number of operations in flight. One operation is:
+ *
+ * - `put`: a put. With `put-1`, a bare exchange of Node processes only sends and syncs the same
+ *   messages.
+ * - `update`: a put of 4 KiB if the key has the known revision, as Kubernetes updates an object.
+ * - `large-put`: a put of 100 KiB.
+ * - `get`, `serializable`: a linearizable or serializable get of an object.
+ * - `page`: a range of 500 objects. It can rarely fail with `unexpected EOF`, through a race in
+ *   Debian's grpc-go (https://github.com/grpc/grpc-go/pull/5494).
+ * - `lease`: a grant, a put with that lease, and the revocation.
+ * - `lock`: taking and releasing one shared lock.
+ * - `watch`: a put whose event goes to 200 watchers. In `watch-delay`, each writer waits for its
+ *   events.
+ * - `rate`: one of 1,000 puts per second.
+ *
+ * `idle` measures CPU time, wake-ups and memory without a load. `restart` and `crash` measure from
+ * the start of one member, after SIGTERM or SIGKILL, until it has answered a linearizable read.
  */
 import { execFileSync } from 'node:child_process'
 import { once } from 'node:events'

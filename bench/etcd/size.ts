@@ -1,4 +1,12 @@
-/** The benchmark `size`: what a large store costs in Kontiki and in etcd. */
+/**
+ * The benchmark `size`: what a large store costs in Kontiki and in etcd. It fills one member, and
+ * then runs the steps `restart`, `join` and `rewrite`. `--kinds join-under-writes` adds a learner
+ * while a client puts 16 MiB each second. The bytes written omit the snapshot after a compaction.
+ *
+ * A run needs memory of 2.5 times the size for Kontiki, and more for etcd. With 4 GiB of small
+ * values, `join` needs more than 24 GiB for etcd, and does not end if the system kills etcd. The
+ * system can reclaim the part of etcd's memory that maps its file.
+ */
 import { rmSync } from 'node:fs'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Settings } from '../load/benchmark.js'

@@ -1,4 +1,10 @@
-/** The benchmark `broadcast`: Socket.IO with Kontiki's adapter, and with the one for Redis. */
+/**
+ * The benchmark `broadcast`: Socket.IO with Kontiki's adapter, and with the one for Redis.
+ *
+ * Three servers have one WebSocket client each. One server broadcasts, and each client must receive
+ * every broadcast once, in order. The rate comes from bursts of 5,000 broadcasts, and the delay
+ * from 300 single ones. The CPU time includes Kontiki's members, but not the Redis servers.
+ */
 import { EventEmitter, once } from 'node:events'
 import { setTimeout as delay } from 'node:timers/promises'
 import { waitFor } from '@kontiki/testing/internal/process/index.js'

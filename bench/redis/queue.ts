@@ -1,4 +1,13 @@
-/** The benchmark `queue`: `store.queue` beside BullMQ, with a backlog, and under a steady load. */
+/**
+ * The benchmark `queue`: `store.queue` beside BullMQ. Both systems have three programs, inputs of
+ * 200 bytes, empty handlers, and Kontiki's default retention. These are the kinds:
+ *
+ * - `jobs`, the default: the programs add jobs, and then run them, either 64 at once in all three
+ *   programs, or one at a time beside a follower or replica. Then one program adds 40 jobs a second
+ *   for idle workers.
+ * - `backlog`: the time between two handlers of one worker, with 100 jobs and with up to a million.
+ * - `steady`: 500 jobs a second for ten minutes, with a quota of 512 MiB.
+ */
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Row, Settings } from '../load/benchmark.js'
 import { Group } from '../load/group.mjs'

@@ -1,4 +1,14 @@
-/** A long run of the service at one rate, with the events of an ordinary day. */
+/**
+ * A long run of the service at one rate, with the events of an ordinary day. It prints each
+ * instance's memory, file descriptors and log size as it goes.
+ *
+ * The first third has a rolling `deploy`, a `kill` of the leader and a `backup`, of which `--kinds`
+ * selects some. With `--baseline`, the cluster begins on that release, is rolled back before its
+ * last instance is upgraded, and is then upgraded completely.
+ *
+ * At the end, each member's copy must have every acknowledged request exactly once, and each failed
+ * request whole or not at all. Otherwise the exit status is 1.
+ */
 import { readdirSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'

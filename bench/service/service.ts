@@ -1,4 +1,32 @@
-/** The benchmark `service`: the mixed load of a web service, on Kontiki and on the usual servers. */
+/**
+ * The benchmark `service`: the mixed load of a web service, on Kontiki and on the usual servers.
+ *
+ * Three instances of a small shop serve requests that arrive at random times, whether or not
+ * earlier ones have been answered. Each instance also runs a worker and holds a lock, and a task
+ * runs every second. Each request reads one of 1,000 sessions, increments the user's rate limit,
+ * and then does one of these:
+ *
+ * - 70 %: reads products by a list of ids.
+ * - 15 %: inserts one to five rows into a table with indexes and foreign keys, and returns their
+ *   ids.
+ * - 5 %: updates a product with a subquery, and returns the row.
+ * - 5 %: moves money between two of 1,000 accounts, in a transaction of five statements.
+ * - 5 %: adds a job, whose handler inserts a row.
+ *
+ * The result is the highest rate that passes a step of `--seconds`. A step passes if nothing fails,
+ * no lock is lost, each kind of request has a p99 below 250 ms from its planned arrival, and the
+ * last job is done within a second of the last request. A short step can pass with a slight
+ * overload, and miss rare pauses: use `--seconds 30` for a firmer result. Latencies, memory and CPU
+ * time are those of the highest step that has passed. They include all processes except the load
+ * balancer, and shared pages count once.
+ *
+ * The four systems take about eight minutes:
+ *
+ * - `kontiki` has default settings, apart from fixed election timeouts. This is the main figure.
+ * - `optimistic` adds `{ optimistic: true }` to the transaction.
+ * - `peer` runs the same code on PostgreSQL, Valkey and BullMQ. Valkey waits for no replica.
+ * - `waiting-peer` is the peer, but its counters, locks and new jobs wait for a replica of Valkey.
+ */
 import type { Row, Settings } from '../load/benchmark.js'
 import type { Group } from '../load/group.mjs'
 import { Capacity, highestRate } from './capacity.ts'

@@ -1,4 +1,15 @@
-/** Benchmark of `openDatabase` beside dqlite, which also embeds a replicated SQLite. */
+/**
+ * Benchmark of `openDatabase` beside dqlite, which also embeds a replicated SQLite. Three Go
+ * programs embed Debian's build of it, as three Node programs embed Kontiki.
+ *
+ * The load comes from a follower's program, and the number in a name is the number of operations in
+ * flight. An `insert` adds a row of 200 bytes, a `transaction` is the transfer on many rows of
+ * transactions.ts, and a `get` reads one account by its key.
+ *
+ * Both systems sync their log on a majority before they acknowledge a write. Kontiki's entries have
+ * statements, and those of dqlite have changed pages. A transfer takes two round trips and 12
+ * messages in Kontiki, and six round trips and 14 messages in dqlite 1.11.
+ */
 import { waitFor } from '@kontiki/testing/internal/process/index.js'
 import type { Row, Settings } from '../load/benchmark.js'
 import { Group } from '../load/group.mjs'

@@ -1,4 +1,13 @@
-/** Benchmark of nine transactions in flight: with the write lock, optimistic, and in PostgreSQL. */
+/**
+ * Benchmark of nine transactions in flight: with the write lock, optimistic, and in PostgreSQL.
+ *
+ * A transaction is a transfer of one read and two writes. "On one row", all transfers have the same
+ * source. "On many rows", they choose among 1,000 accounts. PostgreSQL locks rows with
+ * `FOR UPDATE`.
+ *
+ * The transactions come from the host of a follower or standby, or three from each host. With
+ * `--delay`, the three on the host of the leader or primary reach it without a delay.
+ */
 import pg from 'pg'
 import type { Row, Settings } from '../load/benchmark.js'
 import { type Delayed, Group } from '../load/group.mjs'

@@ -1,4 +1,17 @@
-/** Benchmark of large requests: whether they pause the servers, and how their costs grow. */
+/**
+ * Benchmark of large requests: whether they pause the servers, and how their costs grow. It makes
+ * each request of kinds.ts with 100,000 keys of 100 bytes, and with a million. The columns are:
+ *
+ * - ms: until the response is complete and all servers have applied the request.
+ * - peak MiB, added MiB: the highest resident memory of a server, and the most that one has added
+ *   during the request.
+ * - ratio: the figure to its left, divided by that of the smaller size.
+ * - pause ms: the longest time between two runs of a timer of 1 ms on any server.
+ * - own ms, its CPU ms: the same without waits for a core, and in CPU time. Use them on a busy
+ *   host.
+ * - other call ms: the longest read of one key on the same connection meanwhile.
+ * - new terms: the elections that the request has caused.
+ */
 
 import type { Row } from '../load/benchmark.js'
 import { columns, figure } from '../load/table.mjs'

@@ -1,4 +1,22 @@
-/** The benchmark `subscribers`: many users with their own channels, on Kontiki and on Valkey. */
+/**
+ * The benchmark `subscribers`: many users with their own channels, on Kontiki and on Valkey.
+ *
+ * Two client processes hold the subscriptions, through one follower or Valkey's primary. Every
+ * second, 500 subscriptions end, 500 begin, and 500 messages are published. Each kind sets the exit
+ * status 1 if a message is missed or repeated, or if it breaks its own bounds:
+ *
+ * - `load` measures memory, CPU time, delays and pauses. A subscription may need 1.2 times the
+ *   memory that it needs at the smallest size, and a message no more CPU time, beyond the noise.
+ * - `kill` sends SIGKILL to the member with the most watches, first as a follower and then as the
+ *   leader, while three clients share a lock and a queue. There must be no needless election, and
+ *   no lock or job may fail or take over 5 s.
+ * - `ended` begins and ends a million subscriptions. No watch may remain, and the memory may grow
+ *   by 5 MiB.
+ *
+ * CPU times are the sum for the servers and the subscribing clients, with the 95 % confidence
+ * interval of five samples. They omit the expiry of a channel's key, which comes a minute after its
+ * last message.
+ */
 import type { Row, Settings } from '../load/benchmark.js'
 import { columns, figure } from '../load/table.mjs'
 import { MissingPeer } from '../peers/line-process.mjs'

@@ -1,4 +1,25 @@
-/** The benchmark `sweep`: each feature through each interface, beside its natural peer. */
+/**
+ * The benchmark `sweep`: each feature through each interface, beside its natural peer. It looks for
+ * slow corners. Each row is one operation, whose result is checked: if a row fails, the exit status
+ * is 1. The `n` in a row's name is the size of its group. The files `*-rows.ts` have the groups,
+ * which `--kinds` selects. `npm run test:slow -- orms.slow` installs the ORMs and libSQL's client.
+ *
+ * The peer of SQL and the ORMs is node:sqlite on a file, and that of the store is one server of
+ * Valkey. Both sync each write. With `--members 3`, the program is a follower or is given a
+ * follower's address, and the rows that open a store include the start of the other members. Of the
+ * peers, only etcd then has three members too. `start` always has one member, and `course` three.
+ *
+ * In each round, each system runs a group in a new process: at a tenth of the size, and then in a
+ * new directory at the full size. There is no other warm-up, so a row can vary by a third. The
+ * systems change their order from round to round. The columns are:
+ *
+ * - ms, CPU ms: the medians of Kontiki's times. CPU time includes all servers, helpers and
+ *   commands.
+ * - growth: the CPU time, divided by that at a tenth of the size. Well above 10, the cost grows
+ *   faster than the input.
+ * - ratio: Kontiki's time divided by the peer's, with its range. Less is better.
+ * - gain, CPU gain: the time of `--baseline` divided by that of this clone. More is better.
+ */
 import { fileURLToPath } from 'node:url'
 import type { Row, Settings } from '../load/benchmark.js'
 import { Group } from '../load/group.mjs'
