@@ -1,3 +1,4 @@
+/** Applies entries and snapshots to the state machine, and tells the replica's other parts. */
 import type { Steps } from '../../base/steps.ts'
 import { type Entry, leaderIdOf, type ServerId, type Snapshot } from '../raft/index.ts'
 import type { Applier, SessionMachine } from '../state-machine/index.ts'

@@ -1,3 +1,8 @@
+/**
+ * A complete server: the core, its driver, the state machine with its sessions, and the services
+ * for clients and operators. The library, the command line, Maelstrom and the simulator all run
+ * this class, each with its own ports.
+ */
 import {
   isRebuilding,
   type LogIndex,

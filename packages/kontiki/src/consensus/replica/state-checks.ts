@@ -1,3 +1,4 @@
+/** The checks that a server's state equals that of the others, and its own before a restart. */
 import type { Entry, ServerId } from '../raft/index.ts'
 import type { Outcome, Runner, SessionMachine } from '../state-machine/index.ts'
 import { type DigestReport, encodeDigestReport } from '../wire/index.ts'

@@ -1,3 +1,4 @@
+/** The commands and rules of the store that a log must activate before they take effect. */
 import type { Features } from '../../consensus/state-machine/index.ts'
 import { accessFeature } from './access.ts'
 import { refundsFeature } from './counters.ts'

@@ -672,7 +672,7 @@ export class StoreMachine implements ByteMachine {
     const { records } = this.#state.keySpace
     yield* visitKeys(lease, this.#state.keySpace, this.#state.revision, pace, (address) => {
       const key = records.key(address)
-      // Bypass the state's `append`: the lease's set of keys need not be updated, as the lease is deleted.
+      // Bypass the state's `append`: the lease is deleted, so its set of keys needs no update.
       this.#state.keySpace.append(this.#state.deletionOf(key), address)
       pace.add(workPerKeyChange + workOfBytes(key.length))
     })
