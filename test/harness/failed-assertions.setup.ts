@@ -5,8 +5,7 @@
 import { onFailedAssertion } from 'kontiki/internal/base/assert.js'
 import { aroundEach, expect } from 'vitest'
 
-const testsOfCalls =
-  /[/\\](sqlite[/\\]test|test[/\\](store-api|subscribers|degraded|overload))[/\\]/
+const testsOfCalls = /[/\\](sqlite[/\\]test|test[/\\](store|subscribers|degraded|overload))[/\\]/
 
 if (testsOfCalls.test(expect.getState().testPath ?? '')) {
   aroundEach(async (runTest) => {
