@@ -4,6 +4,7 @@
  * simulated, and all randomness comes from a seed.
  */
 
+import type { CallClock } from 'kontiki/internal/api/calls/index.js'
 import { hasMachine, machineOf } from 'kontiki/internal/api/machines/index.js'
 import { OptionError } from 'kontiki/internal/base/options.js'
 import type { ServerId } from 'kontiki/internal/consensus/raft/index.js'
@@ -111,8 +112,21 @@ export function openCluster(
   const cluster = new Cluster(servers, { ...others, stateMachine }, additions)
   cluster.supply(stamps)
   const { timeoutMs = clusterTimeoutMs } = settings
-  const time = { timeoutMs, now: () => cluster.nowMs, pause: (ms: number) => cluster.run(ms) }
+  const time = { timeoutMs, ...clockOf(cluster) }
   return Object.assign(cluster, machineOf(machine).callsOf(cluster, time))
+}
+
+/** Returns a clock whose timers let simulated time pass. They fire early if the cluster ends. */
+function clockOf(cluster: Pick<SimulatedCluster, 'nowMs' | 'run'>): CallClock {
+  const after: CallClock['after'] = (ms, action) => {
+    let due: (() => void) | null = action
+    const fire = (): void => due?.()
+    cluster.run(ms).then(fire, fire)
+    return () => {
+      due = null
+    }
+  }
+  return { now: () => cluster.nowMs, after }
 }
 
 function hasDatabase(settings: unknown): settings is DatabaseClusterSettings {

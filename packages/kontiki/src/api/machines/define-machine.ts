@@ -64,26 +64,7 @@ export type Time = {
   readonly leaderStatus?: (() => Promise<ServerStatus | null>) | undefined
   /** @internal Waits until the member has caught up. */
   readonly ready?: ((settings: OperationSettings) => Promise<void>) | undefined
-} & (CallClock | PausingClock)
-
-/** A clock with `pause` instead of `after`, which the public `callsOf` also accepts. */
-interface PausingClock {
-  readonly now: () => number
-  readonly pause: (ms: number) => Promise<unknown>
-}
-
-function clockOf(time: Time): CallClock {
-  if ('after' in time) return time
-  const after: CallClock['after'] = (ms, action) => {
-    let due: (() => void) | null = action
-    const fire = (): void => due?.()
-    time.pause(ms).then(fire, fire)
-    return () => {
-      due = null
-    }
-  }
-  return { now: time.now, after }
-}
+} & CallClock
 
 /**
  * Defines a state machine for `openServer`, `openClient`, `openReplica` and `openCluster`, or for
@@ -135,7 +116,7 @@ export class Machine<Commands, Queries> {
   /** Returns the commands and queries as functions that call a server or a client. */
   callsOf(target: Target, time: Time): MachineCalls<Commands, Queries> {
     const calls = { commands: {}, queries: {} } as Record<string, Record<string, unknown>>
-    const [clock, paced] = [clockOf(time), createPacer()]
+    const paced = createPacer()
     for (const kind of ['commands', 'queries'] as const) {
       const known = [
         'timeoutMs',
@@ -155,7 +136,7 @@ export class Machine<Commands, Queries> {
             throw withSubject(error, path)
           }
         }
-        callers[name] = (input: unknown, given?: QuerySettings) => paced(clock, run(input, given))
+        callers[name] = (input: unknown, given?: QuerySettings) => paced(time, run(input, given))
       }
     }
     return calls as unknown as MachineCalls<Commands, Queries>
@@ -213,7 +194,7 @@ async function resultOf(
   settings: OperationSettings | undefined,
   time: Time,
 ): Promise<unknown> {
-  const deadline = Deadline.start(settings, clockOf(time), time.timeoutMs)
+  const deadline = Deadline.start(settings, time, time.timeoutMs)
   let reply = (await send(settings)) as Reply
   for (let pauseMs = startupRetryPauseMs; 'refusal' in reply; ) {
     if (reply.refused !== undefined) {
