@@ -159,10 +159,10 @@ export class AlpoCheckers {
       if (view.saved[index - 1]?.term === term) holders.push(server)
     }
     if (2 * holders.length > this.#servers.size) return
+    const where = holders.length === 0 ? 'on no disk' : `on disk only on ${holders.join(', ')}`
     throw new InvariantError(
       'committed on a majority',
-      `${id} regards ${index}@${term} as committed, but it is on disk only on ` +
-        `${holders.join(', ') || 'no server'}`,
+      `${id} regards ${index}@${term} as committed, but it is ${where}`,
     )
   }
 

@@ -293,10 +293,10 @@ export class Checkers {
     if (isQuorum(before, this.#serversHolding(entry, before))) return
     const holders = this.#serversHolding(entry, configurations.newest)
     if (isQuorum(configurations.newest, holders)) return
+    const where = holders.size === 0 ? 'on no disk' : `on disk only on ${[...holders].join(', ')}`
     throw new InvariantError(
       'committed on a majority',
-      `${id} regards ${entryLabel(entry)} as committed, but it is on disk only on ` +
-        `${[...holders].join(', ') || 'no server'}`,
+      `${id} regards ${entryLabel(entry)} as committed, but it is ${where}`,
     )
   }
 

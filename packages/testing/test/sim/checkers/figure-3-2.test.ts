@@ -266,4 +266,11 @@ describe('a committed entry', () => {
     cluster.server(1).up.commitIndex = 1
     expect(violationIn(() => cluster.look(1))).toBe('committed on a majority')
   })
+
+  test('that no server has saved is reported as that', () => {
+    const cluster = new FakeCluster()
+    cluster.lead(1, 1)
+    cluster.server(1).up.commitIndex = 1
+    expect(() => cluster.look(1)).toThrow('as committed, but it is on no disk')
+  })
 })
