@@ -1,7 +1,7 @@
 /**
  * Lets queries that differ only in integers share a prepared statement and its analysis. ORMs write
  * ids and offsets into the SQL. Only the integers whose values SQLite's planner ignores become
- * parameters: an offset, and an operand of a comparison in the outermost `WHERE`.
+ * parameters: an offset, and an operand of a comparison in an outermost `WHERE` without `OR`.
  *
  * Log entries keep their literals, so that their plans are the same in all releases.
  */
@@ -29,6 +29,8 @@ const conditionEnds = /^(select|values|group|window|order|limit|;)$/
 export function bindLiterals(sql: string, keepsComparisons: boolean): SharedQuery | null {
   const tokens = sql.length > sqlLengthMax ? [] : tokensOf(sql)
   if (tokens[0]?.text !== 'select') return null
+  // The planner turns `a > 5 OR (a = 5 AND …)` into one range only if it sees both values.
+  const bindsComparisons = !keepsComparisons && !tokens.some(({ text }) => text === 'or')
   const slots: (number | bigint)[] = []
   let positions = 0
   let shared = ''
@@ -37,7 +39,7 @@ export function bindLiterals(sql: string, keepsComparisons: boolean): SharedQuer
   for (const [at, { text, start, end, depth }] of tokens.entries()) {
     if (text === '?') slots.push(positions++)
     else if (/^[?:@$#]/.test(text)) return null
-    else if (text === 'where' && depth === 0) isInCondition = !keepsComparisons
+    else if (text === 'where' && depth === 0) isInCondition = bindsComparisons
     else if (conditionEnds.test(text)) isInCondition = false
     if (!integerPattern.test(text) || tokens[at + 1]?.text === '.') continue
     const isCompared = isInCondition && /^[=<>]$/.test(tokens[at - 1]?.text ?? '')

@@ -28,10 +28,10 @@ test.each([
 })
 
 test.each([
-  'SELECT * FROM t WHERE text = 12 OR real = 7 OR any = 8 OR any = 9',
+  'SELECT * FROM t WHERE text = 14 AND real = 7 AND any <> 14',
   'SELECT * FROM t WHERE text < 2 AND id <> 11',
-  'SELECT * FROM t WHERE real = 2.5 OR id = 2e1 OR id = 0x1f OR id = 3_0 OR id = 7.',
-  'SELECT * FROM t WHERE id > 9223372036854775808 OR id = 7 / 2 OR id = 1 << 4 OR id = 2 || 3',
+  'SELECT * FROM t WHERE real > 2.5 AND id < 2e1 AND id < 0x1f AND id < 3_0 AND id <> 7.',
+  'SELECT * FROM t WHERE id < 9223372036854775808 AND id > 7 / 2 AND id < 1 << 4 AND id < 2 || 3',
   "SELECT id = 5, ' = 6' FROM t /* = 7 */ WHERE id = 5 -- = 8",
   'SELECT * FROM (SELECT id = 5 FROM t WHERE id < 7 LIMIT 3 OFFSET 4) LIMIT 9 OFFSET 2',
   'SELECT (SELECT id FROM t WHERE id = 4), count(*) FILTER (WHERE id < 9) FROM t WHERE id > 3',
@@ -74,4 +74,14 @@ test('a comparison keeps its literal if an index has a number', () => {
   connection.refresh()
   const { sql } = connection.query('SELECT * FROM t WHERE real = 2 LIMIT 5 OFFSET 5')
   expect(sql).toBe('SELECT * FROM t WHERE real = 2 LIMIT 5 OFFSET ?')
+})
+
+test('a page after a key of two columns is read as one range of the index', () => {
+  const connection = open()
+  connection.driver.exec('CREATE INDEX sorted ON t (real)')
+  connection.refresh()
+  const page = 'SELECT id FROM t WHERE real > 7 OR (real = 7 AND id > 13) ORDER BY real, id LIMIT 5'
+  const { sql, slots } = connection.query(page)
+  const plan = connection.driver.prepare(`EXPLAIN QUERY PLAN ${sql}`).all(...slots)
+  expect(plan.map((step) => step.at(-1))).toEqual(['SEARCH t USING COVERING INDEX sorted (real>?)'])
 })
