@@ -7,9 +7,10 @@ import { decode, encode } from '../../src/engine/values.ts'
 import type { Transaction } from '../../src/index.ts'
 import type { DatabaseFile } from '../../src/member/database-file.ts'
 import { keepSettlingDisputes } from '../../src/member/disputes.ts'
+import { HelperPool } from '../../src/member/helper-pool.ts'
 import { SimulatedClock } from '../clock.ts'
 import { newFolder } from '../copy.ts'
-import { requireDriver, SimulatedCopy } from '../transactions/simulated.ts'
+import { requireDriver, SimulatedCopy, untilTestEnds } from '../transactions/simulated.ts'
 
 beforeEach(requireDriver)
 
@@ -40,6 +41,27 @@ test('a dispute refuses each statement, also after a restart, until it ends', as
   await copy.file.close()
   const restarted = new SimulatedCopy(definition, folder)
   await expect(restarted.db.get('SELECT 1')).rejects.toMatchObject(refusal)
+})
+
+test('a query that has waited for the confirmation of a failure is refused too', async () => {
+  const copy = new SimulatedCopy()
+  await copy.write('CREATE TABLE t (x)', insert)
+  const confirms: (() => void)[] = []
+  copy.file.confirmFailure = () => new Promise((confirm) => confirms.push(confirm))
+  const readAfterFailure = async (dispute: string): Promise<unknown> => {
+    const run = untilTestEnds(vi.spyOn(HelperPool.prototype, 'run'))
+    for (const code of ['SIGKILL', 'SIGSEGV']) {
+      run.mockRejectedValueOnce(Object.assign(new Error('ended'), { code }))
+      await expect(copy.write("DELETE FROM t WHERE x LIKE '%1'")).rejects.toThrow()
+    }
+    await copy.propose(['report', disputeReportId, 'a', dispute, '[]'])
+    const reading = copy.file.read(['SELECT x FROM t', [], false, 1000], 1000)
+    expect(confirms).toHaveLength(1)
+    confirms.pop()?.()
+    return (await reading)[1]
+  }
+  expect(await readAfterFailure('')).toEqual([[1]])
+  await expect(readAfterFailure('a against b')).rejects.toMatchObject({ code: 'DIVERGED' })
 })
 
 test.each([
