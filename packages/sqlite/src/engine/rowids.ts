@@ -2,9 +2,11 @@
  * Keeps the largest rowid out of all tables. While a table has it, SQLite chooses new rowids at
  * random, and AUTOINCREMENT fails with the code of a full disk.
  */
+
 import { type Instruction, tableOf } from '../bytecode/effects.ts'
 import { refusal, type SqlError } from '../sql/errors.ts'
 import { tokensOf } from '../sql/sql-text.ts'
+import { callsLastRowid } from './counters.ts'
 import { type Driver, quotedName } from './driver.ts'
 
 export const largestRowid: bigint = 2n ** 63n - 1n
@@ -54,9 +56,7 @@ export function findRowidTriggerTables(programs: readonly (readonly Instruction[
  * `last_insert_rowid()`. A trigger on such a table makes SQLite compute all rows first.
  */
 export function findTablesWithChainedRowids(sql: string, main: readonly Instruction[]): string[] {
-  const isCall = ({ opcode, p4 }: Instruction): boolean =>
-    opcode === 'Function' && p4.startsWith('last_insert_rowid(')
-  return main.some(isCall) && mayCallInLaterRow(sql) ? tablesOfRepeatedInserts(main) : []
+  return main.some(callsLastRowid) && mayCallInLaterRow(sql) ? tablesOfRepeatedInserts(main) : []
 }
 
 /** False if an insert has only one row, or calls `last_insert_rowid()` only in its first one. */

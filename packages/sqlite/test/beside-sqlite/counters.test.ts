@@ -6,6 +6,7 @@ import { spoiledRowidText } from '../../src/engine/counters.ts'
 import { revision4, revision6 } from '../../src/engine/features.ts'
 import type { Transaction } from '../../src/engine/procedures.ts'
 import type { Database } from '../../src/index.ts'
+import { statementsOf } from '../../src/sql/sql-text.ts'
 import { newFolder } from '../copy.ts'
 import { requireDriver, SimulatedCopy } from '../transactions/simulated.ts'
 
@@ -144,6 +145,63 @@ test('a batch, transaction or procedure cannot use the rowid of an earlier one',
   copy.features = copy.features.filter((name) => name !== revision6)
   await copy.write(child)
   expect(await copy.rows('SELECT * FROM counts')).toEqual([[0], [1], [0]])
+})
+
+const addLink = 'INSERT INTO counts VALUES (last_insert_rowid());'
+const addItem = "INSERT INTO items (rowid, name) VALUES (7, 'a');"
+const addNote = 'INSERT INTO notes (text) VALUES (1)'
+const trigger = (event: string, body: string) =>
+  `CREATE TRIGGER "${event}" ${event} BEGIN ${body} END`
+
+async function withNotes(definitions: readonly string[]): Promise<SimulatedCopy> {
+  const copy = new SimulatedCopy()
+  await copy.write(
+    ...tables,
+    'CREATE TABLE notes (id INTEGER PRIMARY KEY AUTOINCREMENT, text)',
+    'INSERT INTO notes VALUES (4, 0)',
+    'CREATE VIEW texts AS SELECT text FROM notes',
+    ...definitions,
+  )
+  return copy
+}
+
+test.each([
+  [trigger('BEFORE INSERT ON notes', addLink), addNote],
+  [trigger('AFTER UPDATE ON notes', addLink), 'UPDATE notes SET text = 1'],
+  [trigger('AFTER DELETE ON notes', addLink), 'DELETE FROM notes'],
+  [trigger('INSTEAD OF INSERT ON texts', addLink), 'INSERT INTO texts VALUES (1)'],
+  ['CREATE VIEW last AS SELECT last_insert_rowid()', 'INSERT INTO counts SELECT * FROM last'],
+  [
+    'DROP TABLE counts; CREATE TABLE counts (count DEFAULT (last_insert_rowid()))',
+    'INSERT INTO counts DEFAULT VALUES',
+  ],
+])('%s needs an earlier insert', async (definitions, write) => {
+  const copy = await withNotes(statementsOf(definitions))
+  await expect(copy.db.run(write)).rejects.toThrow('last_insert_rowid() before the first insert')
+  await copy.write(addItem, write)
+  expect(await copy.rows('SELECT * FROM counts')).toEqual([[7]])
+  copy.features = copy.features.filter((name) => name !== revision6)
+  await copy.write(write)
+})
+
+test.each([
+  [[trigger('AFTER INSERT ON notes', addLink)], addNote, 5],
+  [[trigger('BEFORE INSERT ON notes', addItem + addLink)], addNote, 7],
+  [[trigger('INSTEAD OF INSERT ON texts', addItem + addLink)], 'INSERT INTO texts VALUES (1)', 7],
+  [
+    [trigger('BEFORE INSERT ON notes', addItem), trigger('AFTER INSERT ON notes', addLink)],
+    addNote,
+    5,
+  ],
+  [
+    [trigger('AFTER DELETE ON notes', addItem), trigger('AFTER INSERT ON items', addLink)],
+    'DELETE FROM notes',
+    7,
+  ],
+])('%s gets the rowid of its own statement', async (definitions, write, rowid) => {
+  const copy = await withNotes(definitions)
+  await copy.db.run(write)
+  expect(await copy.rows('SELECT * FROM counts')).toEqual([[rowid]])
 })
 
 test('before the sixth revision, a transaction warns of the rowid beside FTS4', async () => {

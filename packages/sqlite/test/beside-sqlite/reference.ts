@@ -1,7 +1,8 @@
 /** Plain SQLite, whose results Kontiki must have. */
 import type { Random } from 'kontiki/internal/base/random.js'
 import { onTestFinished } from 'vitest'
-import { needsEarlierInsert } from '../../src/engine/counters.ts'
+import { programsOf } from '../../src/bytecode/effects.ts'
+import { definitionNeedsEarlierInsert, needsEarlierInsert } from '../../src/engine/counters.ts'
 import { type Driver, openDriver } from '../../src/engine/driver.ts'
 import { deterministicError } from '../../src/sql/errors.ts'
 import { isInteractive, type Kind, type Outcome, type Program, resultOf } from './programs.ts'
@@ -37,7 +38,7 @@ export class Reference {
     while (statements.length < length && this.driver.inTransaction()) {
       const statement = generator.next({ kind, followsRowChange })
       if (this.#isUnreliable(statement.sql)) continue
-      if (!followsInsert && needsEarlierInsert(statement.sql)) continue
+      if (!followsInsert && this.#needsEarlierInsert(statement)) continue
       const changesBefore = this.#totalChanges()
       try {
         this.#runOne(statement, kind)
@@ -95,6 +96,17 @@ export class Reference {
   #begin(): void {
     this.driver.exec(`PRAGMA writable_schema = RESET;
       BEGIN; REPLACE INTO reset VALUES (0); DELETE FROM reset WHERE 0`)
+  }
+
+  #needsEarlierInsert({ sql, params }: RandomStatement): boolean {
+    if (needsEarlierInsert(sql)) return true
+    if (!isRowChange(sql) && !sql.startsWith('SELECT')) return false
+    try {
+      return definitionNeedsEarlierInsert(sql, programsOf(this.driver, sql, params, new Map()))
+    } catch {
+      // The statement fails in the same way when it runs.
+      return false
+    }
   }
 
   /** Whether plain SQLite's result of a replacing insert would change with an empty trigger. */

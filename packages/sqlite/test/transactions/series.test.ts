@@ -81,7 +81,7 @@ const schemas = [
     parent,
     `${child})`,
     `CREATE TRIGGER before BEFORE INSERT ON t
-       BEGIN REPLACE INTO c VALUES (1000 + new.id + last_insert_rowid(), NULL); END`,
+       BEGIN REPLACE INTO c VALUES (1000 + new.id + changes(), NULL); END`,
   ],
 ]
 
