@@ -9,13 +9,6 @@
 //   npm run mutants -- --write            records the results in scripts/mutants/results.tsv
 //   npm run mutants -- --explorer         the core's safety mutants, against the explorer alone
 //
-// With --random or --changed, it generates mutants instead:
-//
-//   npm run mutants -- --random N --seed S  N mutants of the code that carries a guarantee
-//   npm run mutants -- --changed BASE       those of the lines that differ from a commit
-//   npm run mutants -- --random N --matching /queue   only sources and tests with it in their path
-//   npm run mutants -- --random N --folder F   continues in F, with the code that was copied there
-//
 // The seeds in scripts/mutants/results.tsv are tried first. They are only hints: a change of the
 // code can change the result of a seed. Then the search starts from seed 1.
 import { execFileSync, spawnSync } from 'node:child_process'
@@ -52,11 +45,6 @@ function readOptions() {
         jobs: { type: 'string', default: String(availableParallelism()) },
         write: { type: 'boolean', default: false },
         explorer: { type: 'boolean', default: false },
-        random: { type: 'string' },
-        seed: { type: 'string' },
-        changed: { type: 'string' },
-        folder: { type: 'string' },
-        matching: { type: 'string' },
       },
     }).values
   } catch (error) {
@@ -67,28 +55,6 @@ function readOptions() {
 function refuse(problem) {
   console.error(`mutants: ${problem}`)
   return process.exit(2)
-}
-
-function wholeNumber(name, usual) {
-  if (values[name] === undefined) return usual
-  if (!/^[1-9]\d{0,8}$/.test(values[name])) refuse(`--${name} must be a whole number from 1`)
-  return Number(values[name])
-}
-
-if ((values.random ?? values.changed) !== undefined) {
-  const { changed, folder, matching = '', only, keep, write } = values
-  if (only !== undefined || keep || write) refuse('--only, --keep and --write need listed mutants')
-  if (values.shard !== undefined) refuse('--shard needs listed mutants')
-  if (values.explorer) refuse('--explorer needs listed mutants')
-  if (changed !== undefined && folder !== undefined)
-    refuse('--changed cannot be used with --folder')
-  const [count, seed] = [wholeNumber('random', Infinity), wholeNumber('seed', 1)]
-  const { runRandom } = await import('../dist/mutants/random/main.js')
-  const run = runRandom({ count, seed, changed, folder, matching })
-  process.exit((await run.catch((error) => refuse(error.message))) ? 0 : 1)
-}
-if ((values.seed ?? values.folder ?? values.matching) !== undefined) {
-  refuse('--seed, --folder and --matching do not apply to listed mutants: add --random N')
 }
 
 const seeds = Number(values.seeds)
