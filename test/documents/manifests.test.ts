@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { tlsForSecrets } from 'kontiki/internal/cluster/transport/index.js'
 import { expect, onTestFinished, test } from 'vitest'
 import { parse, parseAllDocuments } from 'yaml'
-import { type BlockName, blocks, findBlock } from '../../scripts/pods/manual.ts'
+import { type BlockName, blocks, findBlock } from '../rigs/pods/manual.ts'
 import { filesBelow, readText } from '../tidy/tree.ts'
 import { withoutTypes } from './without-types.ts'
 

@@ -3,7 +3,7 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { freePorts, Program } from '@kontiki/testing/internal/process/index.js'
 import { expect, test } from 'vitest'
-import { provideDriver } from '../../scripts/sqlite/driver.ts'
+import { provideDriver } from '../rigs/sqlite/driver.ts'
 import { readText } from '../tidy/tree.ts'
 import { linkedProject } from './pages.ts'
 

@@ -1,4 +1,4 @@
-/** A copy of the build with one of the mistakes in scripts/mutants/list.mjs. */
+/** A copy of the build with one of the mistakes in test/rigs/mutants/list.mjs. */
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -14,7 +14,7 @@ interface Mutant {
 
 const root = join(import.meta.dirname, '../..')
 
-const script = pathToFileURL(join(root, 'scripts/copy.mjs')).href
+const script = pathToFileURL(join(root, 'test/rigs/copy.mjs')).href
 const { copyRepository } = (await import(script)) as {
   copyRepository(folder: string, parts: string[], filter: (path: string) => boolean): void
 }
@@ -30,7 +30,7 @@ export class MutantBuild {
   }
 
   async plant(name: string): Promise<void> {
-    const list = pathToFileURL(join(root, 'scripts/mutants/list.mjs')).href
+    const list = pathToFileURL(join(root, 'test/rigs/mutants/list.mjs')).href
     const { mutants } = (await import(list)) as { mutants: readonly Mutant[] }
     const mutant = mutants.find((one) => one.name === name)
     if (mutant === undefined) throw new Error(`there is no mutant ${name}`)

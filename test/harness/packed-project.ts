@@ -16,8 +16,8 @@ import {
 import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
 import { promisify } from 'node:util'
-import { withLock } from '../../scripts/process-lock.ts'
-import { provideDriver } from '../../scripts/sqlite/driver.ts'
+import { withLock } from '../rigs/process-lock.ts'
+import { provideDriver } from '../rigs/sqlite/driver.ts'
 import { readText, root } from '../tidy/tree.ts'
 
 const run = promisify(execFile)

@@ -1,9 +1,9 @@
-/** Real servers under a short flood. scripts/flood.mjs itself is for long ones. */
+/** Real servers under a short flood. test/rigs/flood.mjs itself is for long ones. */
 import { fileURLToPath } from 'node:url'
 import { expect, test } from 'vitest'
 import { type Ended, runNode } from '../harness/running.ts'
 
-const script = fileURLToPath(new URL('../../scripts/flood.mjs', import.meta.url))
+const script = fileURLToPath(new URL('../rigs/flood.mjs', import.meta.url))
 
 /** Long timeouts, since other tests run at the same time: the speed does not matter here. */
 const patience = ['--timeout', '30']

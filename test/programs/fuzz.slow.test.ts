@@ -3,11 +3,11 @@ import { execFile } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 import { beforeAll, expect, test } from 'vitest'
-import { provideDriver } from '../../scripts/sqlite/driver.ts'
+import { provideDriver } from '../rigs/sqlite/driver.ts'
 import { runNode } from '../harness/running.ts'
 import { root } from '../tidy/tree.ts'
 
-const script = fileURLToPath(new URL('../../scripts/fuzz.mjs', import.meta.url))
+const script = fileURLToPath(new URL('../rigs/fuzz.mjs', import.meta.url))
 
 beforeAll(async () => {
   await promisify(execFile)('npm', ['run', 'build:scripts'], { cwd: root })

@@ -3,7 +3,7 @@
  * `service`: sessions, counters, SQL, transactions, jobs, locks and a task.
  */
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
-import { provideDriver } from '../../scripts/sqlite/driver.ts'
+import { provideDriver } from '../rigs/sqlite/driver.ts'
 import { Program } from '../harness/running.ts'
 import { readText, root } from '../tidy/tree.ts'
 import { installRelease, lastRelease } from './libraries.ts'

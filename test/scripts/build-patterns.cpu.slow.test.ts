@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { root } from '../tidy/tree.ts'
 
-const { copyRepository } = (await import(join(root, 'scripts/copy.mjs'))) as {
+const { copyRepository } = (await import(join(root, 'test/rigs/copy.mjs'))) as {
   copyRepository(folder: string, parts: readonly string[]): void
 }
 

@@ -4,13 +4,13 @@ import { expect, test } from 'vitest'
 
 test.each([
   ['scripts/build.mjs', 'Builds dist/ in every package.'],
-  ['scripts/flood.mjs', 'Floods three `kontiki serve`'],
-  ['scripts/fuzz.mjs', 'Sends mutated input'],
-  ['scripts/judge.mjs', "Runs etcd's own tests"],
-  ['scripts/mutants/run.mjs', '`npm run mutants` applies each mutant'],
-  ['scripts/repeat-tests.mjs', 'Checks whether the tests pass every time.'],
-  ['scripts/replace-cluster.mjs', 'Replaces all servers of a running cluster'],
-  ['scripts/unauthenticated.mjs', 'Attacks three `kontiki serve`'],
+  ['test/rigs/flood.mjs', 'Floods three `kontiki serve`'],
+  ['test/rigs/fuzz.mjs', 'Sends mutated input'],
+  ['test/rigs/judge.mjs', "Runs etcd's own tests"],
+  ['test/rigs/mutants/run.mjs', '`npm run mutants` applies each mutant'],
+  ['test/rigs/repeat-tests.mjs', 'Checks whether the tests pass every time.'],
+  ['test/rigs/replace-cluster.mjs', 'Replaces all servers of a running cluster'],
+  ['test/rigs/unauthenticated.mjs', 'Attacks three `kontiki serve`'],
   ['scripts/test.mjs', 'Runs the fast tests'],
 ])('%s --help', (script, start) => {
   const { status, stdout } = spawnSync(process.execPath, [script, '--help'], { encoding: 'utf8' })

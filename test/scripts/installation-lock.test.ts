@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, rmSync, statSync, utimesSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { withLock } from '../../scripts/process-lock.ts'
+import { withLock } from '../rigs/process-lock.ts'
 
 function lockPath(): string {
   const folder = mkdtempSync(join(tmpdir(), 'kontiki-lock-'))

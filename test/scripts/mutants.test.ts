@@ -1,6 +1,6 @@
 /**
- * Checks the list of mutants (scripts/mutants) before any of them runs: each can be applied to the
- * current code, and scripts/mutants/results.tsv has its result.
+ * Checks the list of mutants (test/rigs/mutants) before any of them runs: each can be applied to the
+ * current code, and test/rigs/mutants/results.tsv has its result.
  */
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -21,7 +21,7 @@ interface Mutant extends Partial<Edit> {
 }
 
 const root = join(import.meta.dirname, '../..')
-const list = pathToFileURL(join(root, 'scripts/mutants/list.mjs')).href
+const list = pathToFileURL(join(root, 'test/rigs/mutants/list.mjs')).href
 const { mutants } = (await import(list)) as { readonly mutants: readonly Mutant[] }
 
 function read(path: string): string {
@@ -55,8 +55,8 @@ describe('the mutants', () => {
     expect(lost).toEqual([])
   })
 
-  test('are listed once each in scripts/mutants/results.tsv, with what caught them', () => {
-    const rows = read('scripts/mutants/results.tsv').matchAll(/^(\S+)\t(?:\d+|-)\t.+$/gm)
+  test('are listed once each in test/rigs/mutants/results.tsv, with what caught them', () => {
+    const rows = read('test/rigs/mutants/results.tsv').matchAll(/^(\S+)\t(?:\d+|-)\t.+$/gm)
     expect([...rows].map(([, name]) => name)).toEqual(mutants.map(({ name }) => name))
   })
 })

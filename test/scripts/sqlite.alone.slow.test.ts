@@ -2,7 +2,7 @@
 import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
 import { beforeAll, expect, test } from 'vitest'
-import { provideDriver } from '../../scripts/sqlite/driver.ts'
+import { provideDriver } from '../rigs/sqlite/driver.ts'
 import { Program } from '../harness/running.ts'
 import { root } from '../tidy/tree.ts'
 

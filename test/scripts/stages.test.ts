@@ -107,7 +107,7 @@ test.for(['slow-tests', 'rotating-tests', 'node24-tests'])('each file in .ci/%s 
 })
 
 test('each release runs the tests of a change, and those that catch a listed mutant', () => {
-  const results = readFileSync(join(root, 'scripts/mutants/results.tsv'), 'utf8')
+  const results = readFileSync(join(root, 'test/rigs/mutants/results.tsv'), 'utf8')
   const ofChange = listed('slow-tests')
   const isRequired = (file: string) => ofChange.includes(file) || results.includes(file)
   expect(listed('rotating-tests').filter(isRequired)).toEqual([])

@@ -2,7 +2,7 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { beforeAll, expect, test } from 'vitest'
-import { provideDriver } from '../../scripts/sqlite/driver.ts'
+import { provideDriver } from '../rigs/sqlite/driver.ts'
 import { blocksOf, linkedProject } from '../documents/pages.ts'
 import { Program } from '../harness/running.ts'
 import { readText, root } from '../tidy/tree.ts'

@@ -3,7 +3,7 @@ import { SpanKind } from '@opentelemetry/api'
 import { beforeAll, describe, expect, test, vi } from 'vitest'
 import type { Telemetry } from '../../packages/kontiki/src/index.ts'
 import type { Database } from '../../packages/sqlite/src/index.ts'
-import { provideDriver } from '../../scripts/sqlite/driver.ts'
+import { provideDriver } from '../rigs/sqlite/driver.ts'
 import { durationMs, errorOf, Traces } from './sdk.ts'
 import { closing, databaseAs, newPlace, sqlite, storeAs, type Way, ways } from './subjects.ts'
 

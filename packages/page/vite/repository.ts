@@ -13,7 +13,7 @@ import { join } from 'node:path'
 import ts from 'typescript'
 import type { Plugin } from 'vite'
 // @ts-expect-error: a plain module without types
-import { mutants } from '../../../scripts/mutants/list.mjs'
+import { mutants } from '../../../test/rigs/mutants/list.mjs'
 import { mistakes } from '../src/lessons/mistakes.ts'
 import { rules } from '../src/lessons/rules.ts'
 import type { Situation } from '../src/lessons/situations.ts'
@@ -30,7 +30,7 @@ const root = join(import.meta.dirname, '../../..')
 /** The mutants that the page uses, in the order of its mistakes. */
 const chosen: readonly Mutant[] = mistakes.map(({ id }) => {
   const mutant = (mutants as readonly Mutant[]).find(({ name }) => name === id)
-  if (mutant === undefined) throw new Error(`scripts/mutants has no mutant named ${id}`)
+  if (mutant === undefined) throw new Error(`test/rigs/mutants has no mutant named ${id}`)
   return mutant
 })
 

@@ -5,8 +5,8 @@ import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import { withLock } from '../../../scripts/process-lock.ts'
-import { provideDriver } from '../../../scripts/sqlite/driver.ts'
+import { withLock } from '../../../test/rigs/process-lock.ts'
+import { provideDriver } from '../../../test/rigs/sqlite/driver.ts'
 
 // biome-ignore lint/suspicious/noExplicitAny: the libraries are installed only for these tests
 export type Untyped = any

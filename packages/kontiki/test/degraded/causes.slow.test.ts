@@ -1,6 +1,6 @@
 /** What the table does not show: the texts of errors, and the calls that need a feature. */
 import { beforeAll, expect, test, vi } from 'vitest'
-import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { viewOf } from '../../../server/src/diagnosis/cluster-view.ts'
 import { quotaLine } from '../../../server/src/diagnosis/resources.ts'
 import { Deadline } from '../../src/api/calls/index.ts'

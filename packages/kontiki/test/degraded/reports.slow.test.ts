@@ -2,7 +2,7 @@
 import { defineDatabase } from '@kontiki/sqlite'
 import { openStore } from 'kontiki'
 import { beforeAll, expect, test } from 'vitest'
-import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { directory, kontiki } from '../../../../test/harness/built-stores.ts'
 import { realConditions } from './conditions.ts'
 import { RealService } from './real-service.ts'

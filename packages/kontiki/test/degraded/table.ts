@@ -4,7 +4,7 @@
  * everything works again when the condition has ended.
  */
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { sampleOf } from '../../../../test/harness/sample.ts'
 import type { MemberRow } from '../../../server/src/console/messages.ts'
 import { problemsOf } from '../../../server/src/console/problems.ts'

@@ -3,7 +3,7 @@
  * helper processes, so the rows run one at a time.
  */
 import { beforeAll, test } from 'vitest'
-import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { sampleOf } from '../../../../test/harness/sample.ts'
 import { freePorts } from '../../../../test/harness/waiting.ts'
 import { type Condition, realConditions, simulatedConditions } from './conditions.ts'

@@ -1,5 +1,5 @@
 /**
- * Mistakes that a reader of the dissertation could make. Each is a mutant of scripts/mutants with
+ * Mistakes that a reader of the dissertation could make. Each is a mutant of test/rigs/mutants with
  * the same name: the real code with one rule changed. Its script shows the harm in a few steps.
  */
 import { figure8Beginning } from './situations.ts'

@@ -5,7 +5,7 @@ import { defineDatabase } from '@kontiki/sqlite'
 import { cleanCopy, dumpOf, openDriver } from '@kontiki/sqlite/internal'
 import { openStore } from 'kontiki'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
-import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { Workplace } from '../../../../test/harness/running.ts'
 
 beforeAll(async () => void (await provideDriver()), 900_000)

@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { freePorts, waitFor } from '@kontiki/testing/internal/process/index.js'
 import { beforeAll, expect, test } from 'vitest'
-import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { execute, send, token, urlOf } from '../../../../test/harness/sql-requests.ts'
 import { get, makeStore, startWithSql, withToken } from './sql-servers.ts'
 

@@ -5,7 +5,7 @@
 import { join } from 'node:path'
 import { Random } from 'kontiki/internal/base/random.js'
 import { beforeAll, beforeEach, expect, onTestFinished, test } from 'vitest'
-import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { Copy, newFolder } from '../copy.ts'
 import { loadLibraries, prismaSchema, type Untyped } from '../orm-libraries.ts'
 import * as calls from './calls.ts'

@@ -1,7 +1,7 @@
 /** Compares each way to combine `PRAGMA foreign_keys` and a rebuild with an ORM's own driver. */
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
-import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import type { Database } from '../../src/index.ts'
 import { newFolder } from '../copy.ts'
 import { loadLibraries, type Untyped } from '../orm-libraries.ts'

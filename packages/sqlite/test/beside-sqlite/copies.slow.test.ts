@@ -1,6 +1,6 @@
 /** STATEMENTS and SEED choose another run. */
 import { beforeAll, test } from 'vitest'
-import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { compareCopies } from './copies.ts'
 
 beforeAll(provideDriver, 900_000)

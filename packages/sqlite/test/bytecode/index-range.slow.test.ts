@@ -2,7 +2,7 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
-import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { Connection } from '../../src/engine/connection.ts'
 import { Engine, internalTablesSql } from '../../src/engine/engine.ts'
 import { decodeResponse, encode } from '../../src/engine/values.ts'

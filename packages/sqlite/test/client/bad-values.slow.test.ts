@@ -1,7 +1,7 @@
 /** Every public call of a database refuses bad values with a clear error, and changes nothing. */
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import {
   ofOperations,
   ofQueries,

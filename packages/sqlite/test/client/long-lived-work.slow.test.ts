@@ -1,7 +1,7 @@
 /** Work that outlives the callback of a transaction is no part of that transaction. */
 import { openStore } from 'kontiki'
 import { beforeAll, expect, test } from 'vitest'
-import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { defineDatabase } from '../../src/index.ts'
 import { newFolder } from '../copy.ts'
 

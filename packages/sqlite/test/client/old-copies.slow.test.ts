@@ -2,7 +2,7 @@
 
 import { KontikiError } from 'kontiki'
 import { beforeAll, expect, test, vi } from 'vitest'
-import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { Database } from '../../src/client/database.ts'
 import { estimateCacheMs } from '../../src/client/estimator.ts'
 import type { OwnCopy, Route } from '../../src/client/route.ts'

@@ -1,6 +1,6 @@
 /** Named parameters with and without their prefixes. */
 import { beforeAll, expect, test } from 'vitest'
-import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { openDriver } from '../../src/engine/driver.ts'
 import { Copy } from '../copy.ts'
 

@@ -2,7 +2,7 @@
 import { randomUUID } from 'node:crypto'
 import { join } from 'node:path'
 import { beforeAll, expect, onTestFinished, test, vi } from 'vitest'
-import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { Database } from '../../src/client/database.ts'
 import { decodeQuery } from '../../src/engine/commands.ts'
 import { openDriver } from '../../src/engine/driver.ts'

@@ -1,6 +1,6 @@
 /** The order of each instance's unawaited writes, while the write lock passes between instances. */
 import { beforeAll, expect, test } from 'vitest'
-import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { type Instance, openService } from '../competing-loads/service.ts'
 
 beforeAll(async () => void (await provideDriver()), 900_000)

@@ -1,7 +1,7 @@
 /** Loops of writes and of transactions on separate clients of a cluster, in simulated time. */
 import { openCluster } from '@kontiki/testing'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
-import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { defineDatabase } from '../../src/index.ts'
 
 type Call = () => Promise<unknown>

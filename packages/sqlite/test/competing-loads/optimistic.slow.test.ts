@@ -1,6 +1,6 @@
 /** `db.transaction` with `optimistic`, on three members. A hop takes 2 ms here. */
 import { beforeAll, describe, expect, test, vi } from 'vitest'
-import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { Trial } from '../../src/engine/trial.ts'
 import type {
   Database,

@@ -1,6 +1,6 @@
 /** The leader parks writes, and passes the lock on with a commit. A hop takes 2 ms here. */
 import { beforeAll, expect, test, vi } from 'vitest'
-import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { WriteTrial } from '../../src/client/write-trial.ts'
 import { Writer } from '../../src/client/writer.ts'
 import { encode } from '../../src/engine/values.ts'

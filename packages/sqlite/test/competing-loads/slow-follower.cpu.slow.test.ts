@@ -4,7 +4,7 @@
  * `--reporter=verbose` shows the measurements, and `SEED=2` varies them.
  */
 import { beforeAll, expect, test } from 'vitest'
-import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { type Condition, conditions, pickFollower } from './conditions.ts'
 import { type Kind, kinds, runLoad, warmUp } from './loads.ts'
 import { openService, type Service } from './service.ts'

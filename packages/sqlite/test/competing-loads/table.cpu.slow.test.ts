@@ -3,7 +3,7 @@
  * computing takes no time. `--reporter=verbose` shows the measurements, and `SEED=2` varies them.
  */
 import { beforeAll, expect, test } from 'vitest'
-import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { type Arrivals, type Kind, measure, warmUp } from './loads.ts'
 import { openService } from './service.ts'
 

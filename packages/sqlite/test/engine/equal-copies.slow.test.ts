@@ -2,7 +2,7 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
-import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { waitFor } from '../../../../test/harness/waiting.ts'
 import { checkVersion, openDriver } from '../../src/engine/driver.ts'
 import { revision2 } from '../../src/engine/features.ts'

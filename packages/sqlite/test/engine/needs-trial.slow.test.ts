@@ -1,6 +1,6 @@
 /** Writes and procedures that really take long fail in their trial. */
 import { beforeAll, expect, test, vi } from 'vitest'
-import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import type { Transaction } from '../../src/index.ts'
 import { Copy } from '../copy.ts'
 

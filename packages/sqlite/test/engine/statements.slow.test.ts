@@ -1,7 +1,7 @@
 /** Statements, batches, procedures and migrations in one copy, with a real driver. */
 import { Random } from 'kontiki/internal/base/random.js'
 import { beforeAll, describe, expect, test, vi } from 'vitest'
-import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { decode, decodeResponse, encode } from '../../src/engine/values.ts'
 import type { Params, Transaction } from '../../src/index.ts'
 import { Copy, newFolder } from '../copy.ts'

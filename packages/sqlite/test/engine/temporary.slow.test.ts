@@ -1,6 +1,6 @@
 /** Temporary tables, which exist until the end of their migration, transaction or batch. */
 import { beforeAll, expect, test } from 'vitest'
-import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { revision2 } from '../../src/engine/features.ts'
 import type { Transaction } from '../../src/index.ts'
 import { typedResultMark } from '../../src/sql/sql-text.ts'

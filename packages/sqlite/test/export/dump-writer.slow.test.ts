@@ -2,7 +2,7 @@
 import { execFileSync, spawnSync } from 'node:child_process'
 import { join } from 'node:path'
 import { beforeAll, expect, test } from 'vitest'
-import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { contentOf, sampleSql } from '../../../../test/harness/sqlite-sample.ts'
 import { isSqlite3Statement } from '../../src/dump/dump-statements.ts'
 import { openDriver } from '../../src/engine/driver.ts'

@@ -6,7 +6,7 @@
 import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
-import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import type { Database } from '../../src/index.ts'
 import { libsqlHandler } from '../../src/libsql.ts'
 import { inTransaction, on } from '../adapters/rebuild-table.ts'

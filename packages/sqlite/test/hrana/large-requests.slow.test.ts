@@ -1,6 +1,6 @@
 /** Large requests do their work in steps. These tests count that work. */
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
-import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { clockOf } from '../../src/client/statements.ts'
 import { Scanner } from '../../src/sql/scanner.ts'
 import { column, execute, start, transactionBatch } from './hrana.ts'

@@ -1,6 +1,6 @@
 /** The libSQL handler follows the specification of Hrana, and libSQL's server. */
 import { beforeAll, expect, test } from 'vitest'
-import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import * as limits from '../../src/hrana/limits.ts'
 import { libsqlHandler } from '../../src/libsql.ts'
 import { close, column, execute, post, RawStream, start } from './hrana.ts'

@@ -1,7 +1,7 @@
 /** A handler without a copy of the database, as in `kontiki sql --listen`. */
 import { freePorts } from '@kontiki/testing/internal/process/index.js'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
-import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { connectDatabase, openDatabase } from '../../src/index.ts'
 import { libsqlHandler } from '../../src/libsql.ts'
 import { newFolder } from '../copy.ts'

@@ -2,7 +2,7 @@
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { beforeAll, expect, onTestFinished, test, vi } from 'vitest'
-import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { waitFor } from '../../../../test/harness/waiting.ts'
 import { Replica } from '../../../kontiki/src/consensus/replica/index.ts'
 import { connectDatabase, openDatabase } from '../../src/index.ts'

@@ -2,7 +2,7 @@
 import { join } from 'node:path'
 import { connectStore, openAdmin, openStore } from 'kontiki'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
-import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { type Ended, Program } from '../../../../test/harness/running.ts'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
 import { root } from '../../../../test/tidy/tree.ts'

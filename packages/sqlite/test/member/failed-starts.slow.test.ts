@@ -2,7 +2,7 @@
 import { defineDiskMachine, defineMachine, openServer, openStore } from 'kontiki'
 import { lockDirectory } from 'kontiki/internal/cluster/disk/index.js'
 import { beforeAll, expect, test } from 'vitest'
-import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { freePorts } from '../../../../test/harness/waiting.ts'
 import { defineDatabase, openDatabase } from '../../src/index.ts'
 import { DatabaseFile } from '../../src/member/database-file.ts'

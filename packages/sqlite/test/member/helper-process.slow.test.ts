@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { Program } from '@kontiki/testing/internal/process/index.js'
 import { beforeAll, expect, onTestFinished, test, vi } from 'vitest'
-import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { HelperProcess, helperEnvironment } from '../../src/member/helper-process.ts'
 import { Copy, newFolder } from '../copy.ts'
 

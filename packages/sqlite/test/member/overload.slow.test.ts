@@ -1,7 +1,7 @@
 /** More slow queries and writes than a member can run, in simulated time. */
 import { onAbort, sleep } from 'kontiki/internal/api/calls/index.js'
 import { beforeAll, describe, expect, test } from 'vitest'
-import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { runTrial, startDeadline } from '../../src/client/route.ts'
 import { encode } from '../../src/engine/values.ts'
 import { DatabaseFile } from '../../src/member/database-file.ts'

@@ -1,7 +1,7 @@
 /** The leader's periodic comparison reaches all rows, however often the members restart. */
 import type { DiskMember } from 'kontiki'
 import { beforeAll, expect, test } from 'vitest'
-import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import type { Position } from '../../src/engine/checksum.ts'
 import { realRuntime } from '../../src/engine/runtime.ts'
 import { startComparisons } from '../../src/member/comparison.ts'

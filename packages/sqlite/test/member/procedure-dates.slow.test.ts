@@ -1,7 +1,7 @@
 /** `new Date()` in a function that a procedure calls. */
 import { openCluster } from '@kontiki/testing'
 import { beforeAll, expect, test } from 'vitest'
-import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import type { Transaction } from '../../src/index.ts'
 
 beforeAll(async () => void (await provideDriver()), 900_000)

@@ -2,7 +2,7 @@
 import { randomUUID } from 'node:crypto'
 import { openCluster } from '@kontiki/testing'
 import { beforeAll, expect, test } from 'vitest'
-import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { defineDatabase, type Transaction } from '../../src/index.ts'
 import { bank, checkBank, transfer } from '../bank.ts'
 

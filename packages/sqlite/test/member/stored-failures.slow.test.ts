@@ -1,6 +1,6 @@
 /** Which of its stored failures a restarted member confirms with the other members. */
 import { beforeAll, expect, test } from 'vitest'
-import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import type { Command } from '../../src/engine/commands.ts'
 import { Engine, reportsMax } from '../../src/engine/engine.ts'
 import { realEngineRuntime } from '../../src/engine/engine-runtime.ts'

@@ -1,6 +1,6 @@
 /** Seeds of the runs in which programs use locks, tasks, watches, users and SQL. */
 import { beforeAll, expect, test } from 'vitest'
-import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { programOptions, runWithPrograms } from '../../src/programs/index.ts'
 import type { ProgramOptions } from '../../src/programs/options.ts'
 import { type Mark, type RunResult, tellStory } from '../../src/sim/index.ts'

@@ -1,0 +1,19 @@
+/** Reads the settings of a member's program from the arguments that `Cluster` starts it with. */
+import { parseArgs } from 'node:util';
+export function givenSettings() {
+    const text = { type: 'string', default: '' };
+    const flag = { type: 'boolean', default: false };
+    const { values } = parseArgs({
+        allowPositionals: true,
+        options: {
+            id: text,
+            servers: text,
+            'data-dir': text,
+            settings: text,
+            bootstrap: flag,
+            join: flag,
+        },
+    });
+    const { 'data-dir': dataDir, settings, ...place } = values;
+    return { ...JSON.parse(settings), ...place, dataDir };
+}
