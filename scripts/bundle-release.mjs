@@ -1,8 +1,8 @@
 // Writes the current `kontiki` program and the library to two files in test/releases, where they
 // replace those of the release before. It publishes nothing.
 //
-//   npm run release:bundle                for a new version
-//   npm run release:bundle -- --replace   again, as long as that version is not published
+//   npm run tool -- bundle-release             for a new version
+//   npm run tool -- bundle-release --replace   again, as long as that version is not published
 import { execFileSync } from 'node:child_process'
 import { existsSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'

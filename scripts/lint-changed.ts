@@ -1,7 +1,7 @@
 /**
- * `npm run lint:changed` checks the files that differ from the branch `main`, or are new. It leaves
- * out the compiler and the rule `noFloatingPromises`, which both read the whole project first.
- * Arguments go to `biome check`, such as `--write`.
+ * `npm run tool -- lint-changed` checks the files that differ from the branch `main`, or are new.
+ * It leaves out the compiler and the rule `noFloatingPromises`, which both read the whole project
+ * first. Arguments go to `biome check`, such as `--write`.
  */
 import { execFileSync, spawnSync } from 'node:child_process'
 

@@ -1,6 +1,7 @@
 // Prepares a clone to run: installs the packages of the lock file and builds, each only if
-// necessary. With --install-only it does not build, and with --page it also builds the page. It has
-// no dependencies, since it runs before the installation.
+// necessary. With --install-only it does not build. With --page it also builds the page, and with
+// --tools it also compiles the scripts, rigs and benchmarks. It has no dependencies, since it runs
+// before the installation.
 import { spawnSync } from 'node:child_process'
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
@@ -18,7 +19,7 @@ if (major < 20 || (major === 20 && minor < 19)) {
 }
 
 function run(command, args, what) {
-  console.error(`kontiki: ${what}`)
+  if (what !== undefined) console.error(`kontiki: ${what}`)
   const options = { cwd: root, stdio: ['ignore', 2, 'inherit'] }
   // On Windows, npm is a batch file, which needs a shell. A shell would split paths at spaces.
   const result =
@@ -72,6 +73,10 @@ const sources = [
 const changed = Math.max(...sources.map((path) => newest(resolve(root, path))))
 if (!existsSync(built) || statSync(built).mtimeMs < changed) {
   run(process.execPath, [join(root, 'scripts/build.mjs')], 'building')
+}
+
+if (process.argv.includes('--tools')) {
+  run(process.execPath, ['node_modules/typescript-native/bin/tsc', '-b', 'tsconfig.tools.json'])
 }
 
 const page = join(root, 'packages/page', 'dist/site/index.html')

@@ -85,4 +85,4 @@ jobs:
         with:
           node-version: 24
           cache: npm
-      - run: npm run runtimes -- present
+      - run: npm run tool -- runtimes present

@@ -33,7 +33,7 @@ jobs:
       - run: npm run docs -- --base "$BASE/"
         env:
           BASE: ${{ steps.pages.outputs.base_path }}
-      - run: npm run test:site
+      - run: npm run test:slow -- --config site/vitest.config.ts
       - uses: actions/upload-pages-artifact@v4
         with:
           path: dist/site

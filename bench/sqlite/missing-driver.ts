@@ -3,5 +3,5 @@ import { MissingPeer } from '../peers/line-process.mjs'
 
 export function explainDriver(error: Error): never {
   if (!error.message.startsWith('no driver')) throw error
-  throw new MissingPeer('it needs Node 24, or: npm run sqlite -- driver')
+  throw new MissingPeer('it needs Node 24, or: npm run tool -- sqlite driver')
 }

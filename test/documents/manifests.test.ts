@@ -147,7 +147,7 @@ test('compose.yaml requires a secret, and its unexpanded variable is not one', (
   expect(() => tlsForSecrets(KONTIKI_SECRET)).toThrow('at least 32 characters')
 })
 
-test('the manual has each block of commands that `npm run test:pods` runs', () => {
+test('the manual has each block of commands that `npm run tool -- pods` runs', () => {
   for (const name of Object.keys(blocks) as BlockName[]) {
     expect(findBlock(name, readText)).toMatch(/kubectl|kubernetes-backups/)
   }

@@ -1,4 +1,4 @@
-/** Runs the fuzzer for a few seconds with fixed input. `npm run fuzz` is for long runs. */
+/** Runs the fuzzer for a few seconds with fixed input. `npm run tool -- fuzz` is for long runs. */
 import { execFile } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
@@ -10,7 +10,7 @@ import { root } from '../tidy/tree.ts'
 const script = fileURLToPath(new URL('../rigs/fuzz.mjs', import.meta.url))
 
 beforeAll(async () => {
-  await promisify(execFile)('npm', ['run', 'build:scripts'], { cwd: root })
+  await promisify(execFile)(process.execPath, ['scripts/ready.mjs', '--tools'], { cwd: root })
   await provideDriver()
 }, 900_000)
 

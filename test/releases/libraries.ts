@@ -1,6 +1,6 @@
 /**
- * The library of the last release, as `npm run release:bundle` has recorded it. It has its compiled
- * files in their places, so its threads and helper processes work.
+ * The library of the last release, as `npm run tool -- bundle-release` has recorded it. It has its
+ * compiled files in their places, so its threads and helper processes work.
  */
 import { execFileSync } from 'node:child_process'
 import { mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync } from 'node:fs'

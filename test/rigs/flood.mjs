@@ -1,12 +1,12 @@
 // Floods three `kontiki serve` on this machine while a client writes, and checks the result. The
 // exit status is 1 if a server ended, a write failed, or the servers did not recover in time.
 //
-//   node test/rigs/flood.mjs connections    1100 idle connections to each server's own port and to
-//                                         its port for etcd, 100 to that for metrics,
-//                                         ulimit -n 1024
-//   node test/rigs/flood.mjs frames         100000 random and mutated frames to each server
-//   node test/rigs/flood.mjs memory         400 connections to each server: half start a long request
-//                                         and never finish it, half never read the answers
+//   npm run tool -- flood connections    1100 idle connections to each server's own port and to
+//                                        its port for etcd, 100 to that for metrics,
+//                                        ulimit -n 1024
+//   npm run tool -- flood frames         100000 random and mutated frames to each server
+//   npm run tool -- flood memory         400 connections to each server: half start a long request
+//                                        and never finish it, half never read the answers
 //
 // Options: --count N, --open-files N (the servers' limit), --seconds N (how long the connections
 // stay open), --seed S (of the frames), --timeout N (of each write, in seconds), --verbose (prints
@@ -298,7 +298,7 @@ function readOptions() {
   const [kind] = positionals
   if (!Object.hasOwn(floods, kind ?? '') || positionals.length !== 1) {
     console.error(
-      'usage: node test/rigs/flood.mjs connections|frames|memory (see the head of the file)',
+      'usage: npm run tool -- flood connections|frames|memory (see the head of the file)',
     )
     process.exit(2)
   }

@@ -2,7 +2,7 @@
 // directories. Prints each finding with the command that reproduces it. The exit status is 1 if
 // there is one.
 //
-//   npm run fuzz -- --seconds 600
+//   npm run tool -- fuzz --seconds 600
 //
 // Options: --seconds N (60), --seed S, --only TARGET, --inputs N (instead of a time: this many
 // inputs for the slowest target, and more for the others), --input N (only this one).
@@ -42,7 +42,6 @@ const targets = {
   locks: [locks, 2],
 }
 
-/** Loads this target late, so that `--help` works before `npm run build:scripts`. */
 async function libsql(random) {
   await (await import('./fuzz/libsql.js')).libsql(random, mutators)
 }
@@ -132,7 +131,8 @@ function fuzz(options) {
     if (seen.has(kind)) return
     seen.add(kind)
     console.log(`FOUND in ${name}: ${problem.slice(0, 3000)}`)
-    console.log(`  npm run fuzz -- --only ${name} --seed '${options.seed}' --input ${number}\n`)
+    const selection = `--only ${name} --seed '${options.seed}' --input ${number}`
+    console.log(`  npm run tool -- fuzz ${selection}\n`)
   }
   const reportCurrent = (problem) => {
     report(Object.keys(targets)[current[0]], current[1], problem)

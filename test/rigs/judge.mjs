@@ -2,8 +2,8 @@
 // are in packages of Debian. A test that etcd passes must pass on Kontiki too, unless
 // test/rigs/judge/tests.mjs lists it with a reason. Otherwise the exit status is 1.
 //
-//   npm run judge                    all tests of the services that Kontiki has
-//   npm run judge -- Watch '^TestKV'    those whose names match a pattern
+//   npm run tool -- judge                    all tests of the services that Kontiki has
+//   npm run tool -- judge Watch '^TestKV'    those whose names match a pattern
 //
 // Options: --quick (a selection, for CI), --all (also the tests that are left out), --on etcd (runs
 // Debian's etcd and records its results), --jobs N (2), --if-installed (without the packages, ends

@@ -1,7 +1,7 @@
-// Checks whether the tests pass every time. `node test/rigs/repeat-tests.mjs 20` runs `npm test` 20
+// Checks whether the tests pass every time. `npm run tool -- repeat-tests 20` runs `npm test` 20
 // times, every second time next to a process that keeps one core busy. It prints the duration, the
 // counts and the failed tests of each run. The exit status is 0 if all runs passed. Arguments after
-// the number go to `npm test`: `node test/rigs/repeat-tests.mjs 5 --slow`.
+// the number go to `npm test`: `npm run tool -- repeat-tests 5 --slow`.
 import { spawn, spawnSync } from 'node:child_process'
 import { join } from 'node:path'
 import { helpIfAsked } from '../../scripts/help.mjs'
@@ -11,7 +11,7 @@ helpIfAsked(import.meta.url)
 const root = join(import.meta.dirname, '../..')
 const [count = '20', ...args] = process.argv.slice(2)
 if (!(Number(count) > 0)) {
-  console.error('usage: node test/rigs/repeat-tests.mjs [NUMBER] [arguments of npm test]')
+  console.error('usage: npm run tool -- repeat-tests [NUMBER] [arguments of npm test]')
   process.exit(2)
 }
 

@@ -4,8 +4,8 @@
 // transferred, so no write should have to wait for an election. Each server is a separate process.
 // An old one is stopped as soon as it is replaced.
 //
-//   node test/rigs/replace-cluster.mjs          prints text
-//   node test/rigs/replace-cluster.mjs --json   prints one JSON object
+//   npm run tool -- replace-cluster          prints text
+//   npm run tool -- replace-cluster --json   prints one JSON object
 import { setTimeout as sleep } from 'node:timers/promises'
 import { kontikiPath } from '@kontiki/server/internal/cli/errors.js'
 import { Program, StoreProcesses } from '@kontiki/testing/internal/process/index.js'

@@ -4,8 +4,8 @@
 // exit status is 1 if a write failed, was lost or repeated, or took a second, or if the machine did
 // not reach the rate.
 //
-//   npm run rolling-upgrade
-//   npm run rolling-upgrade -- --json   prints one JSON object
+//   npm run tool -- rolling-upgrade
+//   npm run tool -- rolling-upgrade --json   prints one JSON object
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'

@@ -4,7 +4,7 @@
 // a second. Without TLS, each must succeed, which shows that the attacks are real. Otherwise the
 // exit status is 1.
 //
-//   npm run unauthenticated
+//   npm run tool -- unauthenticated
 //
 // It needs Linux with user namespaces, `unshare` and `ip`, but not root. The network of the machine
 // is not changed.

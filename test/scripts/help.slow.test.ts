@@ -7,7 +7,7 @@ test.each([
   ['test/rigs/flood.mjs', 'Floods three `kontiki serve`'],
   ['test/rigs/fuzz.mjs', 'Sends mutated input'],
   ['test/rigs/judge.mjs', "Runs etcd's own tests"],
-  ['test/rigs/mutants/run.mjs', '`npm run mutants` applies each mutant'],
+  ['test/rigs/mutants/run.mjs', 'Applies each mutant'],
   ['test/rigs/repeat-tests.mjs', 'Checks whether the tests pass every time.'],
   ['test/rigs/replace-cluster.mjs', 'Replaces all servers of a running cluster'],
   ['test/rigs/unauthenticated.mjs', 'Attacks three `kontiki serve`'],

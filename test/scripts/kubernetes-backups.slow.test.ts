@@ -1,6 +1,6 @@
 /**
  * The order and the refusals of the restore script, with a fake `kubectl` that records its calls.
- * `npm run test:pods` runs the script under the control plane of Kubernetes.
+ * `npm run tool -- pods` runs the script under the control plane of Kubernetes.
  */
 import { noSpaceText } from 'kontiki/internal/base/space.js'
 import { expect, test } from 'vitest'

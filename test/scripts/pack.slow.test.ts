@@ -18,9 +18,9 @@ test('a publication has the tracked and the built files, but none that an exampl
     mkdirSync(dirname(join(cwd, path)), { recursive: true })
     writeFileSync(join(cwd, path), text)
   }
-  const { name, version, files, scripts } = JSON.parse(readText('package.json'))
-  const used = { pack: 'node pack.mjs', 'release:publish': scripts['release:publish'] }
-  write('package.json', JSON.stringify({ name, version, files, private: true, scripts: used }))
+  const { name, version, files } = JSON.parse(readText('package.json'))
+  const scripts = { pack: 'node pack.mjs' }
+  write('package.json', JSON.stringify({ name, version, files, private: true, scripts }))
   const script = withoutTypes(readText('scripts/pack.ts'))
   write('pack.mjs', script.replace('./reference/built-pages.ts', './built-pages.mjs'))
   write('built-pages.mjs', "export const builtPages = () => [['examples/api.md', '# API']]")
@@ -30,7 +30,9 @@ test('a publication has the tracked and the built files, but none that an exampl
   const strays = ['examples/service/.env', 'examples/replica/dist/a.js', 'deploy/certs/a.key']
   for (const path of ['bin/dist/kontiki.js', ...strays]) write(path)
 
-  expect(run('npm', 'run', 'release:publish', '--', '--dry-run')).toContain(`+ kontiki@${version}`)
+  run('npm', 'run', 'pack')
+  const published = run('npm', 'publish', `./kontiki-${version}.tgz`, '--dry-run')
+  expect(published).toContain(`+ kontiki@${version}`)
   const packed = run('tar', '-tzf', `kontiki-${version}.tgz`).match(/(?<=^package\/).+/gm)
   const examples = ['examples/api.md', 'examples/lock.mjs']
   expect(packed?.sort()).toEqual(['LICENSE', 'bin/dist/kontiki.js', ...examples, 'package.json'])

@@ -1,4 +1,4 @@
-/** `npm run sqlite` in small sizes. */
+/** `npm run tool -- sqlite` in small sizes. */
 import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
 import { beforeAll, expect, test } from 'vitest'
@@ -8,14 +8,14 @@ import { root } from '../tidy/tree.ts'
 
 beforeAll(async () => {
   await provideDriver()
-  await promisify(execFile)('npm', ['run', 'build:scripts'], { cwd: root })
+  await promisify(execFile)(process.execPath, ['scripts/ready.mjs', '--tools'], { cwd: root })
 }, 900_000)
 
 test.each(['bank 10', 'drizzle 5', 'large 40 3000', 'backfill 3', 'restarts 1'])(
   '%s',
   { timeout: 400_000 },
   async (words) => {
-    const command = [process.execPath, 'scripts/dist/sqlite/main.js', ...words.split(' ')]
+    const command = [process.execPath, 'test/rigs/sqlite/main.js', ...words.split(' ')]
     const { status, stdout, stderr } = await new Program(command, {
       cwd: root,
       hasGroup: true,

@@ -79,8 +79,10 @@ export class Code {
   }
 }
 
-/** The code below a folder: TypeScript, and the plain modules of bin/ and scripts/. */
+/** The code below a folder: TypeScript, and the plain modules that are not compiled from it. */
 export function codeBelow(folder: string): Code[] {
-  const paths = filesBelow(folder).filter((path) => /\.(tsx?|mjs|js)$/.test(path))
+  const paths = filesBelow(folder)
+    .filter((path) => /\.(tsx?|mjs|js)$/.test(path))
+    .filter((path) => !(path.endsWith('.js') && exists(path.replace(/js$/, 'ts'))))
   return paths.map((path) => new Code(path, readText(path)))
 }

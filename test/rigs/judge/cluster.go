@@ -1,6 +1,7 @@
-// Package integration replaces etcd's package of the same name when `npm run judge` compiles etcd's
-// tests. There, a cluster runs inside the test process. Here, each member is a process of the
-// program in JUDGED_SERVER, which has the command line of etcd. So the tests judge any server.
+// Package integration replaces etcd's package of the same name when `npm run tool -- judge`
+// compiles etcd's tests. There, a cluster runs inside the test process. Here, each member is a
+// process of the program in JUDGED_SERVER, which has the command line of etcd. So the tests judge
+// any server.
 //
 // Names and signatures are those that the tests use. A test that needs what a process cannot offer,
 // such as a look at a server's memory, is skipped.

@@ -1,4 +1,4 @@
-// A test of our own, which `npm run judge` compiles together with those of etcd.
+// A test of our own, which `npm run tool -- judge` compiles together with those of etcd.
 package integration
 
 import (

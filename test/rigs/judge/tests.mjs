@@ -1,5 +1,5 @@
-// The tests of etcd that `npm run judge` runs, those that it leaves out, and those that fail for a
-// known reason.
+// The tests of etcd that `npm run tool -- judge` runs, those that it leaves out, and those that
+// fail for a known reason.
 
 /** The suites, by the names of their programs. Those with fixed ports come first. */
 export const suites = {

@@ -1,4 +1,4 @@
-/** `npm run kubernetes`: the control plane of Kubernetes on Kontiki, under faults. */
+/** `npm run tool -- kubernetes`: the control plane of Kubernetes on Kontiki, under faults. */
 import { spawnSync } from 'node:child_process'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -11,7 +11,7 @@ import { kubernetesVersion } from './kubeadm.ts'
 import { patienceMs } from './members.ts'
 import { type Size, Workload } from './workload.ts'
 
-const usage = `usage: npm run kubernetes -- [options]
+const usage = `usage: npm run tool -- kubernetes [options]
 Runs Kubernetes on three members of Kontiki, all on loopback. It writes objects while members and
 the API server fail, and checks that a watch saw every write once.
   --objects N    config maps and custom resources (10000)
@@ -22,7 +22,7 @@ const programs = ['kubeadm', 'kube-apiserver', 'kube-controller-manager', 'kube-
 
 const installation = `They are in the package kubernetes-server of conda-forge:
   micromamba create --yes --prefix ~/kubernetes --channel conda-forge kubernetes-server
-  PATH=~/kubernetes/bin:$PATH npm run kubernetes`
+  PATH=~/kubernetes/bin:$PATH npm run tool -- kubernetes`
 
 function end(status: number, text: string): never {
   ;(status === 0 ? console.log : console.error)(text)

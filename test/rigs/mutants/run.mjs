@@ -1,38 +1,34 @@
-// `npm run mutants` applies each mutant (list.mjs) to a copy of the repository, and checks that the
-// simulator or the tests detect it. Prints what caught it, the seed and the time. If some were not
-// caught, it lists them and the exit status is 1.
+// Applies each mutant (list.mjs) to a copy of the repository, and checks that the simulator or the
+// tests detect it. Prints what caught it, the seed and the time. If some were not caught, it lists
+// them and the exit status is 1.
 //
-//   npm run mutants                       all of them
-//   npm run mutants -- --only NAME        one (or several, separated by commas)
-//   npm run mutants -- --only NAME --keep keeps the copy; prints the story and the shrunk scenario
-//   npm run mutants -- --shard 2/4        the second of four parts
-//   npm run mutants -- --write            records the results in test/rigs/mutants/results.tsv
-//   npm run mutants -- --explorer         the core's safety mutants, against the explorer alone
+//   npm run tool -- mutants [OPTIONS]
+//
+//   --only NAME   one mutant (or several, separated by commas)
+//   --keep        keeps the copy; prints the story and the shrunk scenario
+//   --shard 2/4   the second of four parts
+//   --jobs N      mutants at a time (one for each core)
+//   --seeds N     the most seeds for a mutant (1000)
+//   --write       records the results in test/rigs/mutants/results.tsv
+//   --explorer    the core's safety mutants, against the explorer alone
 //
 // The seeds in test/rigs/mutants/results.tsv are tried first. They are only hints: a change of the
 // code can change the result of a seed. Then the search starts from seed 1.
-import { execFileSync, spawnSync } from 'node:child_process'
+import { spawnSync } from 'node:child_process'
 import { cpSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { availableParallelism, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { Program } from '@kontiki/testing/internal/process/index.js'
 import { helpIfAsked } from '../../../scripts/help.mjs'
+import { breaksSafetyOfCore } from './core-safety.js'
 import { mutants } from './list.mjs'
 import { readTable, writeTable } from './table.mjs'
+import { compiledPath, copyInto, root, writeSource } from './workspace.js'
 
 helpIfAsked(import.meta.url)
 
 const values = readOptions()
-
-// Node 20 cannot load TypeScript, so the other modules are compiled first.
-const compile = ['node_modules/typescript-native/bin/tsc', '-p', 'scripts']
-execFileSync(process.execPath, compile, {
-  cwd: new URL('../..', import.meta.url),
-  stdio: 'inherit',
-})
-const { compiledPath, copyInto, root, writeSource } = await import('../dist/mutants/workspace.js')
-const { breaksSafetyOfCore } = await import('../dist/mutants/core-safety.js')
 
 function readOptions() {
   try {
@@ -149,7 +145,7 @@ async function runOn(folder, script, job) {
 
 /** Runs the small scopes of the explorer on the copy, beginning with the scope `first`. */
 function runExplorer(folder, first) {
-  return runOn(folder, '../dist/mutants/explore.js', { first })
+  return runOn(folder, 'explore.js', { first })
 }
 
 /** The result in explorer.tsv for a mutant that only the simulator or a test catches. */

@@ -1,14 +1,11 @@
 /** A copy of the built repository, whose sources a run of mutants may change. */
 import { symlinkSync, writeFileSync } from 'node:fs'
-import { createRequire } from 'node:module'
-import { dirname, join } from 'node:path'
+import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import ts from 'typescript'
 
 /** The folder of the repository. */
-export const root = dirname(
-  dirname(dirname(createRequire(import.meta.url).resolve('@kontiki/sqlite/package.json'))),
-)
+export const root = join(import.meta.dirname, '../../..')
 
 const copied = [
   ...['packages', 'course', 'bin', 'test', 'docs', 'examples', 'deploy', 'package.json'],

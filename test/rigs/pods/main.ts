@@ -1,4 +1,4 @@
-/** `npm run test:pods`: the images, the manifests and the manual's commands for Kubernetes. */
+/** `npm run tool -- pods`: the images, the manifests and the manual's commands for Kubernetes. */
 import { once } from 'node:events'
 import { existsSync, mkdirSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:net'
@@ -12,7 +12,7 @@ import { installPrograms, missingRequirement } from './installation.ts'
 import { type Plan, runStage } from './sandbox.ts'
 import { scenarios } from './scenarios.ts'
 
-const usage = `usage: npm run test:pods -- [options] [scenario...]
+const usage = `usage: npm run tool -- pods [options] [scenario...]
 Builds both Dockerfiles, and runs the manifests and the manual's commands under the control plane of
 Kubernetes. It needs root on Debian, and micromamba. See docs/internals/simulation.md.
   --folder DIR     for installed programs, images and logs (~/.cache/kontiki-pods)

@@ -4,7 +4,7 @@ import { runScenarios } from './runner.ts'
 import type { Plan } from './sandbox.ts'
 
 // Outside those namespaces, the stages would change the host's mounts and network.
-if (process.pid !== 1) throw new Error('start this check with: npm run test:pods')
+if (process.pid !== 1) throw new Error('start this check with: npm run tool -- pods')
 
 const [stage, json = ''] = process.argv.slice(2)
 const plan: Plan = JSON.parse(json)

@@ -1,4 +1,4 @@
-/** `npm run runtimes`: the same short checks of the packed files, on each runtime. */
+/** `npm run tool -- runtimes`: the same short checks of the packed files, on each runtime. */
 import * as fs from 'node:fs'
 import { join } from 'node:path'
 import { type Ended, freePorts, Program } from '@kontiki/testing/internal/process/index.js'
@@ -22,7 +22,7 @@ const skippedStatus = 77
 
 const given = process.argv.slice(2)
 if (!given.every((name) => [...allRuntimes, ...allChecks].includes(name))) {
-  console.error(`usage: npm run runtimes -- [RUNTIME...] [CHECK...]
+  console.error(`usage: npm run tool -- runtimes [RUNTIME...] [CHECK...]
   runtimes: ${allRuntimes.join(' ')} (default: all but present)
   checks:   ${allChecks.join(' ')} (default: all)`)
   process.exit(given.includes('--help') ? 0 : 2)

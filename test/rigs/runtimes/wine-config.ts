@@ -44,7 +44,7 @@ export default {
   test: {
     include: [
       // The name of a fast file has no further dot.
-      '{packages/kontiki/test/{disk,transport,link},course/test}/**/+([^.]).test.ts',
+      '{packages/kontiki/test/{disk,transport,worker-link},course/test}/**/+([^.]).test.ts',
       'course/test/programs/raftserver.slow.test.ts',
       'course/test/programs/raftserver-foreign.slow.test.ts',
     ],

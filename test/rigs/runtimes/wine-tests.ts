@@ -1,6 +1,6 @@
 /**
- * `npm run test:wine`: the fast tests of the disk, the transport, the links and the course, and two
- * slow tests of `raftserver`, on Node for Windows. Arguments go to Vitest.
+ * `npm run tool -- wine`: the fast tests of the disk, the transport, the links and the course, and
+ * two slow tests of `raftserver`, on Node for Windows. Arguments go to Vitest.
  */
 import { join } from 'node:path'
 import { Program } from '@kontiki/testing/internal/process/index.js'

@@ -1,17 +1,18 @@
-/** `npm run sqlite`: long tests of the replicated SQLite database, with real processes. */
+/** `npm run tool -- sqlite`: long tests of the replicated SQLite database, with real processes. */
 import { bank } from './bank.ts'
 import { provideDriver } from './driver.ts'
 import { drizzleBank } from './drizzle-bank.ts'
 import { large } from './large.ts'
 import { backfill, longTransaction, rollingRestarts } from './traffic.ts'
 
-const usage = `usage: npm run sqlite -- bank [SECONDS] [SEED]     transfers under faults (600, 1)
-       npm run sqlite -- drizzle [SECONDS] [SEED]  the same with Drizzle's transaction() (300, 1)
-       npm run sqlite -- large [MIB] [MS]          a large database (5120), an election timeout
-       npm run sqlite -- statements [COUNT]        a long transaction beside inserts (3000)
-       npm run sqlite -- backfill [MB]             a backfill and an index beside inserts (100)
-       npm run sqlite -- restarts [DEPLOYS]        rolling restarts under transactions (20)
-       npm run sqlite -- driver                    only compile better-sqlite3, if Node needs it`
+const usage = `usage: npm run tool -- sqlite COMMAND
+  bank [SECONDS] [SEED]     transfers under faults (600, 1)
+  drizzle [SECONDS] [SEED]  the same with Drizzle's transaction() (300, 1)
+  large [MIB] [MS]          a large database (5120), an election timeout
+  statements [COUNT]        a long transaction beside inserts (3000)
+  backfill [MB]             a backfill and an index beside inserts (100)
+  restarts [DEPLOYS]        rolling restarts under transactions (20)
+  driver                    only compile better-sqlite3, if Node needs it`
 
 const [name = '', ...given] = process.argv.slice(2)
 const [size, second] = given.map(Number)

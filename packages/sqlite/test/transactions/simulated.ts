@@ -24,7 +24,7 @@ export function hasDriver(): boolean {
 }
 
 export function requireDriver({ skip }: TestContext): void {
-  skip(!hasDriver(), 'SQLite needs Node 24, or `npm run sqlite -- driver`')
+  skip(!hasDriver(), 'SQLite needs Node 24, or `npm run tool -- sqlite driver`')
 }
 
 export function untilTestEnds<Spy extends Pick<MockInstance, 'mockRestore'>>(spy: Spy): Spy {
