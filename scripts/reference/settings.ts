@@ -1,12 +1,10 @@
 /** Generates docs/reference/settings.md from the types of the settings and their doc comments. */
-import type ts from 'typescript'
+
 import { raftDefaults } from 'kontiki/internal/api/calls/index.js'
 import { defaultClientOptions } from 'kontiki/internal/consensus/client/index.js'
 import { raftOptions } from 'kontiki/internal/consensus/raft/index.js'
-import {
-  serviceOptions,
-  snapshotOptions,
-} from 'kontiki/internal/consensus/replica/index.js'
+import { serviceOptions, snapshotOptions } from 'kontiki/internal/consensus/replica/index.js'
+import type ts from 'typescript'
 import { callsOf, compareCalls, timeoutNotesOf } from './calls.ts'
 import { anchor, code, page, table, updateNote, withFirst } from './markdown.ts'
 import {

@@ -4,10 +4,10 @@ import { join } from 'node:path'
 import { defineDatabase, openDatabase } from '@kontiki/sqlite'
 import { defineMachine, openServer, openStore, type ReadySettings } from 'kontiki'
 import { beforeAll, expect, onTestFinished, test, vi } from 'vitest'
-import { provideDriver } from '../rigs/sqlite/driver.ts'
 import { Instances } from '../harness/instances.ts'
 import { type Program, Workplace } from '../harness/running.ts'
 import { freePorts, waitFor } from '../harness/waiting.ts'
+import { provideDriver } from '../rigs/sqlite/driver.ts'
 
 beforeAll(provideDriver, 900_000)
 

@@ -21,9 +21,9 @@ import { kontikiPath } from '@kontiki/server/internal/cli/errors.js'
 import { validate } from 'dockerfile-utils'
 import { afterEach, beforeEach, expect, type TestContext, test } from 'vitest'
 import { parse, parseAllDocuments } from 'yaml'
-import { provideDriver } from '../rigs/sqlite/driver.ts'
 import { Program, Workplace } from '../harness/running.ts'
 import { freePorts, waitFor } from '../harness/waiting.ts'
+import { provideDriver } from '../rigs/sqlite/driver.ts'
 import { readText, root } from '../tidy/tree.ts'
 
 const guide = readText('docs/operations/serve.md').replaceAll('\\\n', '')

@@ -5,8 +5,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { provideDriver } from '../rigs/sqlite/driver.ts'
 import { installPackage } from '../harness/packed-project.ts'
+import { provideDriver } from '../rigs/sqlite/driver.ts'
 import { readText, root } from '../tidy/tree.ts'
 
 const entries = Object.keys(JSON.parse(readText('package.json')).exports)

@@ -2,9 +2,9 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { beforeAll, expect, test } from 'vitest'
-import { provideDriver } from '../rigs/sqlite/driver.ts'
 import { Program } from '../harness/running.ts'
 import { freePorts } from '../harness/waiting.ts'
+import { provideDriver } from '../rigs/sqlite/driver.ts'
 import { filesBelow, readText, root } from '../tidy/tree.ts'
 import { blocksOf, linkedProject } from './pages.ts'
 

@@ -2,8 +2,8 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { beforeAll, expect, test } from 'vitest'
-import { provideDriver } from '../rigs/sqlite/driver.ts'
 import { Program } from '../harness/running.ts'
+import { provideDriver } from '../rigs/sqlite/driver.ts'
 import { readText } from '../tidy/tree.ts'
 import { linkedProject } from './pages.ts'
 

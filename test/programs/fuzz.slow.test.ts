@@ -3,8 +3,8 @@ import { execFile } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 import { beforeAll, expect, test } from 'vitest'
-import { provideDriver } from '../rigs/sqlite/driver.ts'
 import { runNode } from '../harness/running.ts'
+import { provideDriver } from '../rigs/sqlite/driver.ts'
 import { root } from '../tidy/tree.ts'
 
 const script = fileURLToPath(new URL('../rigs/fuzz.mjs', import.meta.url))

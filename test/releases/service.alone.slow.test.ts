@@ -3,8 +3,8 @@
  * `service`: sessions, counters, SQL, transactions, jobs, locks and a task.
  */
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
-import { provideDriver } from '../rigs/sqlite/driver.ts'
 import { Program } from '../harness/running.ts'
+import { provideDriver } from '../rigs/sqlite/driver.ts'
 import { readText, root } from '../tidy/tree.ts'
 import { installRelease, lastRelease } from './libraries.ts'
 

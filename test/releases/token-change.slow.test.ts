@@ -4,10 +4,10 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { gunzipSync } from 'node:zlib'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
-import { provideDriver } from '../rigs/sqlite/driver.ts'
 import { Program, Workplace } from '../harness/running.ts'
 import { execute, urlOf } from '../harness/sql-requests.ts'
 import { freePorts } from '../harness/waiting.ts'
+import { provideDriver } from '../rigs/sqlite/driver.ts'
 import { installRelease, lastRelease } from './libraries.ts'
 
 beforeAll(provideDriver, 900_000)

@@ -1,7 +1,7 @@
 /** Workers of the last release and of the current code take over one member from each other. */
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
-import { provideDriver } from '../rigs/sqlite/driver.ts'
 import { Program, Workplace } from '../harness/running.ts'
+import { provideDriver } from '../rigs/sqlite/driver.ts'
 import { root } from '../tidy/tree.ts'
 import { installRelease } from './libraries.ts'
 

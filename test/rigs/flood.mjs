@@ -20,8 +20,8 @@ import { parseArgs } from 'node:util'
 import { isMainThread, parentPort, Worker, workerData } from 'node:worker_threads'
 import { freePorts, StoreProcesses, waitUntil } from '@kontiki/testing/internal/process/index.js'
 import { connectStore } from 'kontiki'
-import { sendAll } from './fuzz/ports.mjs'
 import { helpIfAsked } from '../../scripts/help.mjs'
+import { sendAll } from './fuzz/ports.mjs'
 import { HostileFrames, statusQuestion } from './hostile-frames.mjs'
 
 helpIfAsked(import.meta.url)

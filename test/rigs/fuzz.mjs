@@ -11,6 +11,7 @@ import { parseArgs } from 'node:util'
 import { isMainThread, parentPort, Worker, workerData } from 'node:worker_threads'
 import { onFailedAssertion } from 'kontiki/internal/base/assert.js'
 import { Random } from 'kontiki/internal/base/random.js'
+import { helpIfAsked } from '../../scripts/help.mjs'
 import { frames, messages } from './fuzz/decoders.mjs'
 import { etcd } from './fuzz/etcd.mjs'
 import { directories } from './fuzz/files.mjs'
@@ -18,7 +19,6 @@ import { grpc } from './fuzz/grpc.mjs'
 import * as mutators from './fuzz/inputs.mjs'
 import { closePorts, locks, ports } from './fuzz/ports.mjs'
 import { admin, clients, course, peers } from './fuzz/servers.mjs'
-import { helpIfAsked } from '../../scripts/help.mjs'
 
 helpIfAsked(import.meta.url)
 

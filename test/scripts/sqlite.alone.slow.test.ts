@@ -2,8 +2,8 @@
 import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
 import { beforeAll, expect, test } from 'vitest'
-import { provideDriver } from '../rigs/sqlite/driver.ts'
 import { Program } from '../harness/running.ts'
+import { provideDriver } from '../rigs/sqlite/driver.ts'
 import { root } from '../tidy/tree.ts'
 
 beforeAll(async () => {

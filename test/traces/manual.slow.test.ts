@@ -2,9 +2,9 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { beforeAll, expect, test } from 'vitest'
-import { provideDriver } from '../rigs/sqlite/driver.ts'
 import { blocksOf, linkedProject } from '../documents/pages.ts'
 import { Program } from '../harness/running.ts'
+import { provideDriver } from '../rigs/sqlite/driver.ts'
 import { readText, root } from '../tidy/tree.ts'
 
 beforeAll(provideDriver, 900_000)

@@ -4,8 +4,8 @@
  * everything works again when the condition has ended.
  */
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { sampleOf } from '../../../../test/harness/sample.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import type { MemberRow } from '../../../server/src/console/messages.ts'
 import { problemsOf } from '../../../server/src/console/problems.ts'
 import { viewOf } from '../../../server/src/diagnosis/cluster-view.ts'

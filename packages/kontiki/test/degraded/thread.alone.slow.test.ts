@@ -3,9 +3,9 @@
  * helper processes, so the rows run one at a time.
  */
 import { beforeAll, test } from 'vitest'
-import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { sampleOf } from '../../../../test/harness/sample.ts'
 import { freePorts } from '../../../../test/harness/waiting.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { type Condition, realConditions, simulatedConditions } from './conditions.ts'
 import { runRow } from './table.ts'
 import { ThreadService } from './thread-service.ts'

@@ -3,10 +3,10 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
-import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { directory, kontiki } from '../../../../test/harness/built-stores.ts'
 import { Program } from '../../../../test/harness/running.ts'
 import { freePorts } from '../../../../test/harness/waiting.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { inThread, shop, writeModule } from './modules.ts'
 
 beforeAll(async () => void (await provideDriver()), 900_000)

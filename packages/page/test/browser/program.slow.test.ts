@@ -4,8 +4,8 @@ import { type ConsoleAuditEvent, serveConsole } from '@kontiki/server/internal/p
 import { defineDatabase } from '@kontiki/sqlite'
 import { openStore, PermanentError } from 'kontiki'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
-import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { waitFor } from '../../../../test/harness/waiting.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { type Browser, startBrowser } from './browser.ts'
 
 let browser: Browser

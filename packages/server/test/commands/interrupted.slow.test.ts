@@ -14,10 +14,10 @@ import { fileURLToPath } from 'node:url'
 import { defineDatabase } from '@kontiki/sqlite'
 import { defineMachine, openAdmin, openStore } from 'kontiki'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { Workplace } from '../../../../test/harness/running.ts'
 import { sampleOfSteps, wantsAllCases } from '../../../../test/harness/sample.ts'
 import { freePorts } from '../../../../test/harness/waiting.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { Program } from '../../../testing/src/process/index.ts'
 
 const preload = new URL('../../../../test/harness/kill-after.mjs', import.meta.url)

@@ -108,7 +108,9 @@ describe('kontiki member', () => {
 })
 
 test('a cluster is replaced, server by server, and no write fails', async () => {
-  const script = fileURLToPath(new URL('../../../../test/rigs/replace-cluster.mjs', import.meta.url))
+  const script = fileURLToPath(
+    new URL('../../../../test/rigs/replace-cluster.mjs', import.meta.url),
+  )
   const { status, stdout, stderr } = await runNode([script, '--json'])
   expect(stderr).toBe('')
   const report = JSON.parse(stdout)

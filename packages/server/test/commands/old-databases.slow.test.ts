@@ -4,9 +4,9 @@ import { join } from 'node:path'
 import { defineDatabase } from '@kontiki/sqlite'
 import { defineMachine, openAdmin, openStore } from 'kontiki'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
-import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { Workplace } from '../../../../test/harness/running.ts'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 
 beforeAll(async () => void (await provideDriver()), 900_000)
 

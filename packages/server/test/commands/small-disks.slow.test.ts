@@ -4,10 +4,10 @@ import { join } from 'node:path'
 import { defineDatabase } from '@kontiki/sqlite'
 import { openAdmin, openStore } from 'kontiki'
 import { beforeAll, expect, onTestFinished, type TestContext, test } from 'vitest'
-import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { Workplace } from '../../../../test/harness/running.ts'
 import { SmallDisk } from '../../../../test/harness/small-disk.ts'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 
 const mebi = 1024 * 1024
 const timeout = 180_000

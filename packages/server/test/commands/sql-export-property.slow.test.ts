@@ -4,10 +4,10 @@ import { type Database, openDatabase } from '@kontiki/sqlite'
 import { freePorts } from '@kontiki/testing/internal/process/index.js'
 import { Random } from 'kontiki/internal/base/random.js'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
-import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { Workplace } from '../../../../test/harness/running.ts'
 import { sampleOf } from '../../../../test/harness/sample.ts'
 import { contentOf } from '../../../../test/harness/sqlite-sample.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { RandomDatabase } from './random-database.ts'
 
 beforeAll(async () => void (await provideDriver()), 900_000)

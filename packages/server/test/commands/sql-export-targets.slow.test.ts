@@ -5,8 +5,8 @@ import { defineDatabase } from '@kontiki/sqlite'
 import { cleanCopy, dumpOf, openDriver } from '@kontiki/sqlite/internal'
 import { openStore } from 'kontiki'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
-import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { Workplace } from '../../../../test/harness/running.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 
 beforeAll(async () => void (await provideDriver()), 900_000)
 

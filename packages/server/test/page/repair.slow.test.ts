@@ -9,9 +9,9 @@ import type { AccessChange } from 'kontiki/internal/store/machine/index.js'
 import { openStoreMember, type RunningStore } from 'kontiki/internal/store/open-store/index.js'
 import { bytesOf, putOf } from 'kontiki/internal/store/protocol/index.js'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
-import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { Workplace } from '../../../../test/harness/running.ts'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { openConsole } from './console-client.ts'
 
 beforeAll(async () => void (await provideDriver()), 900_000)

@@ -7,8 +7,8 @@ import { type AccessChange, keysWithPrefix } from 'kontiki/internal/store/machin
 import { memberOf, type RunningStore } from 'kontiki/internal/store/open-store/index.js'
 import { bytesOf } from 'kontiki/internal/store/protocol/index.js'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
-import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { waitFor } from '../../../../test/harness/waiting.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import type { SqlResult, TaskRow } from '../../src/console/messages.ts'
 import { openConsole } from './console-client.ts'
 

@@ -6,10 +6,10 @@ import { openDatabase } from '@kontiki/sqlite'
 import { libsqlHandler } from '@kontiki/sqlite/libsql'
 import { defineMachine, openServer, openStore } from 'kontiki'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { Workplace } from '../../../../test/harness/running.ts'
 import { sampleOf } from '../../../../test/harness/sample.ts'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { writeCertificates } from '../../src/certificates/authority.ts'
 
 const credentials = {

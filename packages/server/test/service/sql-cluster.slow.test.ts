@@ -1,9 +1,9 @@
 /** `kontiki serve --sql-listen` on three servers: rolling restarts, lost members and heavy SQL. */
 import { freePorts, waitFor } from '@kontiki/testing/internal/process/index.js'
 import { beforeAll, expect, test } from 'vitest'
-import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { startNameServer } from '../../../../test/harness/name-server.ts'
 import { execute, send } from '../../../../test/harness/sql-requests.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import {
   get,
   makeStore,

@@ -6,8 +6,8 @@ import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { freePorts, waitFor } from '@kontiki/testing/internal/process/index.js'
 import { beforeAll, expect, test } from 'vitest'
-import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { execute, send, token, urlOf } from '../../../../test/harness/sql-requests.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { get, makeStore, startWithSql, withToken } from './sql-servers.ts'
 
 beforeAll(async () => void (await provideDriver()), 900_000)

@@ -1,7 +1,6 @@
 /** Every public call of a database refuses bad values with a clear error, and changes nothing. */
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import {
   ofOperations,
   ofQueries,
@@ -9,6 +8,7 @@ import {
   settingsOf,
   unclearAnswers,
 } from '../../../../test/harness/bad-values.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { Members } from '../members.ts'
 
 const members = new Members()

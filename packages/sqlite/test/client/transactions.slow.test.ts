@@ -1,8 +1,8 @@
 /** Interactive transactions in real clusters: on members, in workers and from clients. */
 import { connectStore, openStore } from 'kontiki'
 import { assert, beforeAll, expect, onTestFinished, test } from 'vitest'
-import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { freePorts } from '../../../../test/harness/waiting.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { connectDatabase, type Database, defineDatabase, openDatabase } from '../../src/index.ts'
 import { bank, checkBank, transfer } from '../bank.ts'
 import { newFolder } from '../copy.ts'

@@ -4,8 +4,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { connectStore, openStore } from 'kontiki'
 import { beforeAll, expect, onTestFinished, test, vi } from 'vitest'
-import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { defineDatabase } from '../../src/index.ts'
 
 beforeAll(async () => void (await provideDriver()), 900_000)

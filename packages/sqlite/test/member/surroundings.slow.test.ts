@@ -1,8 +1,8 @@
 /** A database in a process whose working directory changes, or that has no temporary folder. */
 import { join } from 'node:path'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
-import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { Program } from '../../../../test/harness/running.ts'
+import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
 import { Engine } from '../../src/engine/engine.ts'
 import { realEngineRuntime } from '../../src/engine/engine-runtime.ts'
 import { openDatabase } from '../../src/index.ts'
