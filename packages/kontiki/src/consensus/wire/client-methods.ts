@@ -2,7 +2,7 @@
  * The requests that clients send to servers, in one table: the RPCs of Figure 6.1 (§6.3, §6.4), and
  * those for sessions, for a server's status and for administration. The types of the messages,
  * their encoding and checks (client-codec.ts), and the client's handling of responses follow from
- * it. docs/internals/recipes.md describes how to add a request.
+ * it. CONTRIBUTING.md describes how to add a request.
  *
  * A request that programs make is a row here. A request that operators make is a kind of
  * `AdminQuestion`, sent as JSON in the row `admin` (admin-messages.ts).

@@ -2,6 +2,10 @@
  * Reads and writes protobuf fields in the form that Kontiki's servers and clients write: in
  * ascending order, each once, and numbers as short as possible. Any other form is not an error, but
  * is left to the generated code.
+ *
+ * The `fast-*.ts` files encode the five most frequent messages by hand. With the generated code, a
+ * put of 256 bytes takes 19 % more CPU time under 64 callers, and 13 % more under one (three
+ * members and a client in one process, on Node 20).
  */
 import { noBytes } from '../../base/bytes.ts'
 import { Slab } from '../../base/slab.ts'

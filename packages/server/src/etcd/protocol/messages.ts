@@ -4,6 +4,11 @@
  *
  *     encode('PutRequest', { key, value })     // fields can be left out
  *     decode('PutRequest', bytes).prev_kv      // false if the field is missing
+ *
+ * protobufjs does not fit here. It decodes every `int64` to a `Long`, but a revision is a `number`
+ * and the id of a lease a `bigint`. Its limit of 100 levels, which applies to the whole process, is
+ * below the 128 nested transactions that the server accepts. And its static code has no table of
+ * fields, which the JSON gateway needs.
  */
 
 import { GrpcError, Status } from '@kontiki/grpc'
