@@ -5,7 +5,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { waitFor } from '@kontiki/testing/internal/process/index.js'
 import { connectStore } from 'kontiki'
-import { EtcdServers, kontikiOn } from './dist/etcd-servers.js'
+import { EtcdServers, kontikiOn } from './etcd/etcd-servers.js'
 import { Group } from './load/group.mjs'
 import { summaryOf } from './load/histogram.mjs'
 import { MissingPeer } from './peers/line-process.mjs'
@@ -72,7 +72,7 @@ async function measure(cluster, signal, count) {
 }
 
 async function startStore() {
-  const group = await Group.start('dist/failover-member.js', {})
+  const group = await Group.start('etcd/failover-member.js', {})
   const servers = Object.fromEntries(group.ports.map((port, at) => [`s${at}`, `127.0.0.1:${port}`]))
   const store = connectStore({ servers, timeoutMs: 30_000 })
   return {

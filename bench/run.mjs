@@ -4,7 +4,15 @@
  * results are medians of the rounds. README.md describes the benchmarks.
  */
 import { spawnSync } from 'node:child_process'
-import { cpSync, existsSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
+import {
+  cpSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
@@ -18,27 +26,27 @@ import { MissingPeer } from './peers/line-process.mjs'
 
 /** The benchmarks, in the order in which they run. */
 const benchmarks = {
-  service: './dist/service.js',
+  service: './service/service.js',
   propose: './propose.mjs',
   hashicorp: './peers/hashicorp.mjs',
-  etcd: './dist/etcd.js',
-  redis: './dist/redis.js',
-  queue: './dist/queue.js',
-  broadcast: './dist/broadcast.js',
-  subscribers: './dist/subscribers.js',
+  etcd: './etcd/etcd.js',
+  redis: './redis/redis.js',
+  queue: './redis/queue.js',
+  broadcast: './redis/broadcast.js',
+  subscribers: './subscribers/subscribers.js',
   course: './course.mjs',
   store: './store.mjs',
   counts: './counts.mjs',
-  size: './dist/size.js',
-  stalls: './dist/index.js',
-  thread: './dist/busy-program.js',
-  'thread-cost': './dist/thread-cost.js',
-  sqlite: './dist/sqlite.js',
-  dqlite: './dist/dqlite.js',
-  transactions: './dist/transactions.js',
+  size: './etcd/size.js',
+  stalls: './stalls/index.js',
+  thread: './stalls/busy-program.js',
+  'thread-cost': './stalls/thread-cost.js',
+  sqlite: './sqlite/sqlite.js',
+  dqlite: './sqlite/dqlite.js',
+  transactions: './sqlite/transactions.js',
   grpc: './grpc.mjs',
   failover: './failover.mjs',
-  sweep: './dist/sweep.js',
+  sweep: './sweep/sweep.js',
 }
 
 /** The systems of a benchmark that exports no `systemNames`. */
@@ -141,6 +149,10 @@ function benchmarksOf(clone) {
   for (const name of ['bin', 'course', 'node_modules', 'package.json', 'packages']) {
     symlinkSync(resolve(clone, name), join(root, name))
   }
+  // The tools that start processes come from this clone, since their paths differ in others.
+  const scope = join(root, 'bench/node_modules/@kontiki')
+  mkdirSync(scope, { recursive: true })
+  symlinkSync(join(import.meta.dirname, '../packages/testing'), join(scope, 'testing'))
   return pathToFileURL(join(root, 'bench/'))
 }
 
@@ -212,7 +224,7 @@ const base = readyFiles()
 const baseline = values.baseline === undefined ? undefined : benchmarksOf(values.baseline)
 const delayed =
   settings.delayMs > 0
-    ? (await import('./dist/delay.js')).delayedBy(settings.delayMs)
+    ? (await import('./delay/delay.js')).delayedBy(settings.delayMs)
     : async (ports) => ports
 const about = machine(process.env.KONTIKI_BENCH_DIR ?? tmpdir())
 for (const [what, value] of Object.entries(about)) process.stdout.write(`${what}: ${value}\n`)

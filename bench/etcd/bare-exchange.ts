@@ -6,7 +6,7 @@ import { kinds, message, readMessages } from './bare-messages.ts'
 
 /** Sends puts to each member in turn, as etcd's client does. Resolves to the puts per second. */
 export async function measureBareExchange(measureMs: number): Promise<number> {
-  const group = await Group.start('dist/bare-member.js', {})
+  const group = await Group.start('etcd/bare-member.js', {})
   return group.stopAfter(async () => {
     const [ports = []] = await group.askAll<number[]>('connect')
     let answered = (): void => {}

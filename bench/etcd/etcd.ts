@@ -35,7 +35,7 @@ import { columns, figure, median } from '../load/table.mjs'
 import { buildDriver, LineProcess } from '../peers/line-process.mjs'
 import { measureBareExchange } from './bare-exchange.ts'
 import { EtcdServers, kontikiOn, packages, tlsFilesOf } from './etcd-servers.ts'
-import { inOrderOf, type StartedSystem, type System, withSystems } from './turns.js'
+import { inOrderOf, type StartedSystem, type System, withSystems } from '../service/turns.ts'
 
 export const about =
   "Kontiki and etcd through etcd's client for Go, on all endpoints of three members; one host, " +

@@ -44,7 +44,7 @@ export async function run(settings: Settings): Promise<Row[]> {
   const rows: Row[] = []
   const measureSystem = async (system: string, redisPort?: number): Promise<void> => {
     const given = { payloadBytes, redisPort }
-    const group = await Group.start('dist/broadcast-member.js', given, 3, delayed)
+    const group = await Group.start('redis/broadcast-member.js', given, 3, delayed)
     const figures = await group.stopAfter(() => measure(group, settings))
     for (const [name, value] of Object.entries(figures)) {
       rows.push({ what: `${system} broadcast ${name}`, value, isPrinted: true })

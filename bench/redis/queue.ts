@@ -40,7 +40,7 @@ export async function run({ kinds = ['jobs'], measureMs, delayed, hasRedis }: Se
     given: object,
     use: (group: Group) => Promise<Figures>,
   ) => {
-    const group = await Group.start('dist/queue-member.js', given, 3, delayed)
+    const group = await Group.start('redis/queue-member.js', given, 3, delayed)
     for (const [name, value] of Object.entries(await use(group).finally(() => group.stop()))) {
       const unit = /jobs\/s|µs|\bms|MiB/.exec(name)?.[0].replace('µ', 'u') ?? ''
       rows.push({ what: `${system}: ${name}`, value, unit, isPrinted: true })

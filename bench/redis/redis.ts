@@ -3,7 +3,7 @@ import type { Row, Settings } from '../load/benchmark.js'
 import { type Delayed, Group } from '../load/group.mjs'
 import type { Measured } from '../load/loops.mjs'
 import { columns, figure, median } from '../load/table.mjs'
-import { fixedTimeouts, inOrderOf, type System, withSystems } from './turns.js'
+import { fixedTimeouts, inOrderOf, type System, withSystems } from '../service/turns.ts'
 import { findServer, withValkey } from './valkey.ts'
 import { fill, type Load, measure, workloads } from './workloads.ts'
 
@@ -36,7 +36,7 @@ export async function run(settings: Settings): Promise<Row[]> {
   const kontiki: System<Step> = {
     name: 'kontiki',
     async start(action) {
-      const group = await Group.start('dist/redis-member.js', { raft: fixedTimeouts }, 3, delayed)
+      const group = await Group.start('redis/redis-member.js', { raft: fixedTimeouts }, 3, delayed)
       await group.stopAfter(async () => {
         await group.ask(0, 'fill')
         if (kinds.includes('idle')) rows.push(...(await idle(group, measureMs)))

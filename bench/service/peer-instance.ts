@@ -2,10 +2,10 @@
 import { Redis } from 'ioredis'
 import pg from 'pg'
 import { fromParent } from '../load/group.mjs'
-import { loadBullMq } from './bullmq.js'
+import { loadBullMq } from '../redis/bullmq.ts'
 import { runInstance } from './instance.ts'
-import { clientOptions } from './postgres-servers.js'
-import { inTransaction } from './postgres-transaction.js'
+import { clientOptions } from '../sqlite/postgres-servers.ts'
+import { inTransaction } from '../sqlite/postgres-transaction.ts'
 import { ReplicatedWrites, type Write, waitForReplica } from './replicated-writes.ts'
 import {
   type Backend,

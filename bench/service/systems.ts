@@ -2,11 +2,11 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { type Delayed, Group } from '../load/group.mjs'
-import { installBullMq } from './bullmq.js'
-import { explainDriver } from './missing-driver.js'
-import { withPostgres } from './postgres-servers.js'
+import { installBullMq } from '../redis/bullmq.ts'
+import { explainDriver } from '../sqlite/missing-driver.ts'
+import { withPostgres } from '../sqlite/postgres-servers.ts'
 import { schemaWith } from './shop.ts'
-import { findServer, withServers } from './valkey.js'
+import { findServer, withServers } from '../redis/valkey.ts'
 
 type Action = (group: Group) => Promise<void>
 
@@ -24,7 +24,7 @@ export interface KontikiSettings {
 
 export async function withKontiki(settings: KontikiSettings, delayed: Delayed, action: Action) {
   console.log(`Kontiki ${versionOf(settings.library)}`)
-  const starting = Group.start('dist/kontiki-instance.js', settings, 3, delayed)
+  const starting = Group.start('service/kontiki-instance.js', settings, 3, delayed)
   const group = await starting.catch(explainDriver)
   await group.stopAfter(async () => {
     await group.ask(0, 'fill')
@@ -41,7 +41,7 @@ export async function withPeer(delayed: Delayed, waitsForReplica: boolean, actio
       const waiting = waitsForReplica ? 'with WAIT' : 'without WAIT'
       console.log(`${postgres.version}, ${version} ${waiting}, and BullMQ`)
       await postgres.pool.query(schemaWith('SERIAL'))
-      const group = await Group.start('dist/peer-instance.js', {
+      const group = await Group.start('service/peer-instance.js', {
         waitsForReplica,
         postgresPorts: [postgres.localPort, postgres.remotePort, postgres.remotePort],
         valkeyPorts: [valkey.localPort, valkey.remotePort, valkey.remotePort],

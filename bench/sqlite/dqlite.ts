@@ -16,8 +16,8 @@ import { Group } from '../load/group.mjs'
 import type { Measured } from '../load/loops.mjs'
 import { withDqlite } from './dqlite-servers.ts'
 import { explainDriver } from './missing-driver.ts'
-import { type Figures, Rounds } from './rounds.js'
-import { fixedTimeouts, type StartedSystem, type System, withSystems } from './turns.js'
+import { type Figures, Rounds } from '../service/rounds.ts'
+import { fixedTimeouts, type StartedSystem, type System, withSystems } from '../service/turns.ts'
 
 export const about = 'inserts, transactions and reads by key in a follower, beside dqlite'
 
@@ -95,7 +95,7 @@ async function workingFollower(members: Members): Promise<Member | null> {
 
 function kontiki(warming: readonly Workload[], warmingMs: number): System<Members>['start'] {
   return async (action) => {
-    const starting = Group.start('dist/sqlite-member.js', { raft: fixedTimeouts })
+    const starting = Group.start('sqlite/sqlite-member.js', { raft: fixedTimeouts })
     const group = await starting.catch(explainDriver)
     await group.stopAfter(async () => {
       // Node compiles the code meanwhile.

@@ -31,7 +31,7 @@ export async function run(settings: Settings): Promise<object[]> {
     warming: warming.filter(isChosen),
     measured: workloads.filter(isChosen).map((load) => ({ ...load, warmUpMs, measureMs })),
   }
-  const group = await Group.start('dist/sqlite-member.js', {}, 3, delayed).catch(explainDriver)
+  const group = await Group.start('sqlite/sqlite-member.js', {}, 3, delayed).catch(explainDriver)
   const rows = await group.stopAfter(async () => [
     ...(await writeToKontiki(group, loads)),
     ...(kinds.includes('read') ? await readFromKontiki(group) : []),

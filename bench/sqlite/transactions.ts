@@ -15,9 +15,9 @@ import type { Measured } from '../load/loops.mjs'
 import { explainDriver } from './missing-driver.ts'
 import { measurePostgres } from './postgres.ts'
 import { clientOptions, withPostgres } from './postgres-servers.ts'
-import { type Figures, Rounds } from './rounds.js'
+import { type Figures, Rounds } from '../service/rounds.ts'
 import { accountsSchema, type SqlLoad } from './sql-loads.ts'
-import { fixedTimeouts, type StartedSystem, type System, withSystems } from './turns.js'
+import { fixedTimeouts, type StartedSystem, type System, withSystems } from '../service/turns.ts'
 
 export const about = 'nine transactions in flight, on many rows and on one row'
 
@@ -98,7 +98,7 @@ function measure(system: StartedSystem<Recover>, workload: Workload, ms: number)
 
 function kontiki(delayed: Delayed, optimistic: boolean): System<Recover>['start'] {
   return async (action) => {
-    const starting = Group.start('dist/sqlite-member.js', { raft: fixedTimeouts }, 3, delayed)
+    const starting = Group.start('sqlite/sqlite-member.js', { raft: fixedTimeouts }, 3, delayed)
     const group = await starting.catch(explainDriver)
     const recover: Recover = async () => {
       await group.askAll('transaction', recovery)

@@ -14,7 +14,7 @@ export async function run({ measureMs }: { readonly measureMs: number }): Promis
 }
 
 async function measure(thread: boolean, durationMs: number): Promise<Row[]> {
-  const group = await Group.start('dist/busy-server.js', { thread })
+  const group = await Group.start('stalls/busy-server.js', { thread })
   const all = [0, 1, 2]
   return group.stopAfter(async () => {
     await group.askAll('put', { durationMs: 2000 })

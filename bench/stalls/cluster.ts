@@ -36,7 +36,7 @@ export class Cluster {
     const cluster = new Cluster(
       content,
       size,
-      await Group.start('dist/server.js', { content, size }),
+      await Group.start('stalls/server.js', { content, size }),
     )
     try {
       await cluster.#settled()

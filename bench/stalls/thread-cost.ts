@@ -10,7 +10,7 @@ export async function run(settings: { readonly measureMs: number }): Promise<Cos
   for (const kind of ['put', 'SQL read']) {
     for (const thread of [false, true]) {
       const group = await Group.start(
-        'dist/thread-cost-server.js',
+        'stalls/thread-cost-server.js',
         { kind, thread, ms: settings.measureMs },
         1,
       )

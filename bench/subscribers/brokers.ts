@@ -3,9 +3,9 @@ import { waitFor } from '@kontiki/testing/internal/process/index.js'
 import { connectStore, openAdmin, type Store } from 'kontiki'
 import { Group } from '../load/group.mjs'
 import type { Note } from './deliveries.ts'
-import type { Usage } from './meter.js'
+import type { Usage } from '../stalls/meter.ts'
 import type { ClientSettings } from './subscriber-client.ts'
-import { withServers } from './valkey.js'
+import { withServers } from '../redis/valkey.ts'
 import type { MemberState } from './watched-member.ts'
 
 const clientCount = 2
@@ -52,7 +52,7 @@ export async function heldBytesOf(group: Group): Promise<number> {
 
 /** Runs an action with three members. One follower serves all subscriptions at first. */
 export async function withKontiki(action: (broker: KontikiBroker) => Promise<void>): Promise<void> {
-  const members = await Group.start('dist/watched-member.js', {})
+  const members = await Group.start('subscribers/watched-member.js', {})
   await members.stopAfter(async () => {
     const states = () => askRunning<MemberState>(members, 'state')
     const servers = (await states()).map(({ id, address }) => `${id}=${address}`).join()
@@ -115,7 +115,7 @@ export function withValkey(action: (broker: Broker) => Promise<void>): Promise<v
 }
 
 async function withClients(settings: ClientSettings, action: (clients: Group) => Promise<void>) {
-  const clients = await Group.start('dist/subscriber-client.js', settings, clientCount)
+  const clients = await Group.start('subscribers/subscriber-client.js', settings, clientCount)
   await clients.stopAfter(() => action(clients))
 }
 

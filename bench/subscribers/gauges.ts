@@ -2,7 +2,7 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
-import { startMeter, type Usage } from './meter.js'
+import { startMeter, type Usage } from '../stalls/meter.ts'
 
 /** With a shorter interval, the meters of five processes would be a load of their own. */
 const meterIntervalMs = 5

@@ -34,7 +34,7 @@ import {
 import { killServingMember } from './subscriber-kill.ts'
 import { heldBytes, measureLoad, subscribeAll } from './subscriber-load.ts'
 import { type Rates, Users } from './users.ts'
-import { findServer } from './valkey.js'
+import { findServer } from '../redis/valkey.ts'
 
 export const about =
   'two client processes hold subscriptions on their own channels, of which 500 a second end and ' +

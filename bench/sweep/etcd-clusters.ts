@@ -8,7 +8,7 @@ import {
   startServed,
   untilOpen,
 } from './served-cluster.ts'
-import { SizedMember } from './sized-store.ts'
+import { SizedMember } from '../etcd/sized-store.ts'
 import type { Trial } from './trial.ts'
 
 export interface EtcdCluster {

@@ -41,7 +41,7 @@ async function openMember(
   if (trial.members === 1) return open({})
   const ports = await freePorts(trial.members)
   const servers = ports.map((port, at) => `s${at}=127.0.0.1:${port}`).join()
-  const others = await Group.start('dist/other-member.js', {}, trial.members - 1)
+  const others = await Group.start('sweep/other-member.js', {}, trial.members - 1)
   trial.atEnd(() => others.stop())
   const [store] = await Promise.all([
     open({ id: `s${trial.members - 1}`, servers, bootstrap: true }),

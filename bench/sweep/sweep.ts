@@ -85,7 +85,7 @@ async function measureGroup(group: SweepGroup, settings: Settings): Promise<Grou
   for (let round = 0; round < rounds; round++) {
     for (const side of round % 2 === 0 ? sides : sides.toReversed()) {
       const folder = side === 'baseline' ? baselineBenchmarks : new URL('..', import.meta.url)
-      const program = fileURLToPath(new URL('dist/sweep-side.js', folder))
+      const program = fileURLToPath(new URL('sweep/sweep-side.js', folder))
       const isKontiki = side !== 'peer'
       const request = { group: group.name, size, smallSize, isKontiki, members, ormFolder }
       results.add(side, await measureSide(program, request))

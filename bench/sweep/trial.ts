@@ -8,7 +8,7 @@ import type { Readable } from 'node:stream'
 import { text } from 'node:stream/consumers'
 import { Program } from '@kontiki/testing/internal/process/index.js'
 import { makeDirectory } from '../load/group.mjs'
-import { cpuTimesIn, descendantsOf, hasEnded } from './resources.ts'
+import { cpuTimesIn, descendantsOf, hasEnded } from '../service/resources.ts'
 
 export interface TrialSettings {
   readonly isKontiki: boolean

@@ -5,7 +5,7 @@ import { Redis } from 'ioredis'
 import { untilOpen } from './served-cluster.ts'
 import type { Peer } from './sweep-group.ts'
 import type { Trial } from './trial.ts'
-import { findServer, serverCommand, unlock } from './valkey.ts'
+import { findServer, serverCommand, unlock } from '../redis/valkey.ts'
 
 export const valkeyPeer: Peer = { name: 'Valkey', checkInstalled: findServer }
 
