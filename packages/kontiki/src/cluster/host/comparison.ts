@@ -21,7 +21,7 @@ const statusTimeoutMs = 1000
 export function askingStatus(
   client: ClientCore,
   defer: (callback: () => void) => void,
-  roundTripMsMax = (): number => 0,
+  roundTripMsMax: () => number,
 ): AskStatus {
   return (id, address, done) => {
     const timeoutMs = Math.max(statusTimeoutMs, roundTripMsMax())

@@ -118,7 +118,9 @@ export class Host {
     })
     this.elsewhere = this.#forwarding.over(restrictToCluster(proven, this.member))
     this.client = this.#createClient()
-    this.statusOf = askingStatus(this.client, parts.defer)
+    // Even on a slow link, the election timeout exceeds the round trip.
+    const roundTripMsMax = () => this.member.replica?.state.options.electionTimeoutMinMs ?? 0
+    this.statusOf = askingStatus(this.client, parts.defer, roundTripMsMax)
     this.#compareWithLeader = leaderComparison(this.member, this.statusOf, (problem) => {
       this.#onLeaderMismatch(problem)
     })
