@@ -135,7 +135,7 @@ test('each server in compose.yaml has its own named volume, and is known to the 
   expect(Object.values(servers)).toMatchObject(
     Object.keys(volumes).map((name) => ({ volumes: [`${name}:/var/lib/kontiki`] })),
   )
-  const variables = readText('deploy/haproxy.cfg').match(/SQL_SERVER_\w/g) ?? []
+  const variables = readText('deploy/haproxy.cfg').match(/(?<=\$\{)SQL_SERVER_\w/g) ?? []
   expect(variables.map((name) => proxy.environment[name])).toEqual(
     Object.keys(servers).map((name) => `${name}:8080`),
   )
