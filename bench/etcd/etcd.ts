@@ -33,9 +33,9 @@ import type { Row, Settings } from '../load/benchmark.js'
 import { makeDirectory } from '../load/group.mjs'
 import { columns, figure, median } from '../load/table.mjs'
 import { buildDriver, LineProcess } from '../peers/line-process.mjs'
+import { inOrderOf, type StartedSystem, type System, withSystems } from '../service/turns.ts'
 import { measureBareExchange } from './bare-exchange.ts'
 import { EtcdServers, kontikiOn, packages, tlsFilesOf } from './etcd-servers.ts'
-import { inOrderOf, type StartedSystem, type System, withSystems } from '../service/turns.ts'
 
 export const about =
   "Kontiki and etcd through etcd's client for Go, on all endpoints of three members; one host, " +

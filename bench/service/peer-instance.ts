@@ -3,9 +3,9 @@ import { Redis } from 'ioredis'
 import pg from 'pg'
 import { fromParent } from '../load/group.mjs'
 import { loadBullMq } from '../redis/bullmq.ts'
-import { runInstance } from './instance.ts'
 import { clientOptions } from '../sqlite/postgres-servers.ts'
 import { inTransaction } from '../sqlite/postgres-transaction.ts'
+import { runInstance } from './instance.ts'
 import { ReplicatedWrites, type Write, waitForReplica } from './replicated-writes.ts'
 import {
   type Backend,

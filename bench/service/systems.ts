@@ -3,10 +3,10 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { type Delayed, Group } from '../load/group.mjs'
 import { installBullMq } from '../redis/bullmq.ts'
+import { findServer, withServers } from '../redis/valkey.ts'
 import { explainDriver } from '../sqlite/missing-driver.ts'
 import { withPostgres } from '../sqlite/postgres-servers.ts'
 import { schemaWith } from './shop.ts'
-import { findServer, withServers } from '../redis/valkey.ts'
 
 type Action = (group: Group) => Promise<void>
 

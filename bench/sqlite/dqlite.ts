@@ -14,10 +14,10 @@ import { waitFor } from '@kontiki/testing/internal/process/index.js'
 import type { Row, Settings } from '../load/benchmark.js'
 import { Group } from '../load/group.mjs'
 import type { Measured } from '../load/loops.mjs'
-import { withDqlite } from './dqlite-servers.ts'
-import { explainDriver } from './missing-driver.ts'
 import { type Figures, Rounds } from '../service/rounds.ts'
 import { fixedTimeouts, type StartedSystem, type System, withSystems } from '../service/turns.ts'
+import { withDqlite } from './dqlite-servers.ts'
+import { explainDriver } from './missing-driver.ts'
 
 export const about = 'inserts, transactions and reads by key in a follower, beside dqlite'
 

@@ -2,10 +2,10 @@
 import { waitFor } from '@kontiki/testing/internal/process/index.js'
 import { connectStore, openAdmin, type Store } from 'kontiki'
 import { Group } from '../load/group.mjs'
-import type { Note } from './deliveries.ts'
-import type { Usage } from '../stalls/meter.ts'
-import type { ClientSettings } from './subscriber-client.ts'
 import { withServers } from '../redis/valkey.ts'
+import type { Usage } from '../stalls/meter.ts'
+import type { Note } from './deliveries.ts'
+import type { ClientSettings } from './subscriber-client.ts'
 import type { MemberState } from './watched-member.ts'
 
 const clientCount = 2

@@ -20,6 +20,7 @@
 import type { Row, Settings } from '../load/benchmark.js'
 import { columns, figure } from '../load/table.mjs'
 import { MissingPeer } from '../peers/line-process.mjs'
+import { findServer } from '../redis/valkey.ts'
 import { type Broker, type KontikiBroker, sum, withKontiki, withValkey } from './brokers.ts'
 import {
   growthProblems,
@@ -34,7 +35,6 @@ import {
 import { killServingMember } from './subscriber-kill.ts'
 import { heldBytes, measureLoad, subscribeAll } from './subscriber-load.ts'
 import { type Rates, Users } from './users.ts'
-import { findServer } from '../redis/valkey.ts'
 
 export const about =
   'two client processes hold subscriptions on their own channels, of which 500 a second end and ' +

@@ -1,4 +1,6 @@
 /** A cluster of `kontiki serve` or of etcd, with the commands of its own command line. */
+
+import { SizedMember } from '../etcd/sized-store.ts'
 import { kontiki } from './programs.ts'
 import { listOf } from './repetition.ts'
 import {
@@ -8,7 +10,6 @@ import {
   startServed,
   untilOpen,
 } from './served-cluster.ts'
-import { SizedMember } from '../etcd/sized-store.ts'
 import type { Trial } from './trial.ts'
 
 export interface EtcdCluster {

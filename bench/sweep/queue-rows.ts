@@ -1,12 +1,12 @@
 /** The group of the queue, beside BullMQ: the calls that handle many jobs at once. */
 import { equal } from 'node:assert/strict'
 import { installBullMq, loadBullMq } from '../redis/bullmq.ts'
+import { findServer } from '../redis/valkey.ts'
 import { itemOf } from './items.ts'
 import { countOf, listOf, repeat } from './repetition.ts'
 import { openStoreBy } from './stores.ts'
 import type { SweepGroup } from './sweep-group.ts'
 import type { Trial } from './trial.ts'
-import { findServer } from '../redis/valkey.ts'
 import { startValkey } from './valkey-keys.ts'
 
 export const queueGroup: SweepGroup = {

@@ -2,10 +2,10 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { freePorts } from '@kontiki/testing/internal/process/index.js'
 import { Redis } from 'ioredis'
+import { findServer, serverCommand, unlock } from '../redis/valkey.ts'
 import { untilOpen } from './served-cluster.ts'
 import type { Peer } from './sweep-group.ts'
 import type { Trial } from './trial.ts'
-import { findServer, serverCommand, unlock } from '../redis/valkey.ts'
 
 export const valkeyPeer: Peer = { name: 'Valkey', checkInstalled: findServer }
 

@@ -228,7 +228,8 @@ export class DiskMachines implements DiskHost {
     }
     const { role, now, options } = this.#parts.state()
     const known = peer !== null && role.kind === 'leader' ? role.peers.get(peer) : undefined
-    const isAway = known !== undefined && now > known.contact.provenAt + options.electionTimeoutMaxMs
+    const isAway =
+      known !== undefined && now > known.contact.provenAt + options.electionTimeoutMaxMs
     if (isAway || known?.health.diskIsFull === true) return false
     this.#fullSnapshotWantedUntil = now + this.#requestLifetimeMs
     if (peer !== null) this.noteWaitingMember()
