@@ -66,7 +66,10 @@ export interface ClientServiceParts {
   readonly waitsForSnapshot?: () => boolean
   /** Whether the state machine adds data such as a timestamp to commands before they are logged. */
   readonly hasStamps?: boolean
-  /** Whether a response holds the results of a batch. `responseBytesMax` does not apply to it. */
+  /**
+   * Whether a response holds the results of a batch. `responseBytesMax` does not apply to it,
+   * because small results would then be lost together.
+   */
   readonly isSharedResponse?: (response: Uint8Array) => boolean
   /** Whether a query goes ahead of the others when many wait. Default: none does. */
   readonly isUrgentQuery?: (query: Uint8Array) => boolean

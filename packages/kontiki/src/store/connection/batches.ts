@@ -6,6 +6,8 @@
  * There is no timer: a batch is sent in the same turn of the event loop, so a single put does not
  * wait. Only calls with the same timeout and signal share a batch. Otherwise an aborted call would
  * be repeated with the others, and take effect much later.
+ *
+ * Batching in the core instead would change the log's format and the course's protocol.
  */
 
 import {

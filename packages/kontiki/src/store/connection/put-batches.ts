@@ -1,4 +1,7 @@
-/** Sends puts as one command. Each put has its own revision, and succeeds or fails by itself. */
+/**
+ * Sends puts as one command. Each put has its own revision, and succeeds or fails by itself. But a
+ * limit for requests that is below `batchBytesMax` can reject puts that would fit one by one.
+ */
 import type { ProposeSettings } from '../../api/calls/index.ts'
 import { BatchWriter, type PutOutcome, type PutRequest } from '../machine/index.ts'
 import { Batch } from './batches.ts'
