@@ -2,6 +2,13 @@
  * The state of a `defineMachine` across the versions of its program. Each activation contains the
  * initial state of its version, so the state depends only on the log, and never on the `state()` of
  * the program that replays it.
+ *
+ * A snapshot at each activation would not do, because a new member gets the log from its first
+ * entry for as long as the leader has it. With a `state(version)` for all earlier versions, one
+ * forgotten value would silently make the members differ.
+ *
+ * Each migration is a feature, `migrate.N`, so a program that has lost one stops instead of
+ * replaying wrongly. Programs would overwrite a single `migrate(state, from)` for the next version.
  */
 
 import { dateShiftMs, withDateClass } from '../../base/entry-time.ts'
