@@ -2,6 +2,9 @@
  * Compares a leader's rows with those of the other members before its file is copied to a member.
  * SQLite has no checksums, so only an independent copy shows a changed value. If no
  * comparison is possible, the transfer goes ahead: the cluster may need the member for a majority.
+ *
+ * Neither an earlier checksum nor the receiver's old file can decide between two members that
+ * differ, because a disk that has lost a write agrees with both.
  */
 import { type DiskCalls, type DiskMember, KontikiError } from 'kontiki'
 import { sleep } from 'kontiki/internal/api/calls/index.js'

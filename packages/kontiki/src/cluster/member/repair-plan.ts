@@ -1,6 +1,11 @@
 /**
  * Decides how a member repairs damage, and so which of its data it discards.
  * docs/internals/safety.md explains why these decisions are safe.
+ *
+ * A member that has lost only its state keeps its log. If it rebuilt the log too, two such members
+ * of three would leave no majority. Running members do not repair single entries for each other,
+ * because a lost frame may have held a vote. `kontiki recover` can join such logs, since its new
+ * cluster has no earlier votes.
  */
 
 /** What is damaged. Here `state` means the files of the member's on-disk state machines. */

@@ -3,6 +3,9 @@
  * The server follows Raft as usual meanwhile, but applies nothing. It stores a full snapshot of the
  * leader as if it had taken that snapshot itself, so the core knows nothing of the transfer.
  * docs/internals/safety.md#repairing-an-on-disk-state-machine explains why that is safe.
+ *
+ * InstallSnapshot is not used, because this follower has the entries. The core would need a second
+ * rule for installing a snapshot, beside the one that protects committed entries.
  */
 import type { SnapshotStore, SnapshotWriter, Transport } from '../ports/index.ts'
 import {
