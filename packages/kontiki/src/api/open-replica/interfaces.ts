@@ -1,11 +1,15 @@
 /**
- * What a program implements for `openReplica`, and what it gets. These interfaces never change.
+ * What a program implements for `openReplica`, and what it gets. These interfaces stay compatible.
  * They handle only opaque bytes, which have their own version and checksum.
  *
  * No transaction spans two calls of a storage: journal.ts orders the writes so that a crash is safe
  * anywhere. So files, IndexedDB and a key-value service all qualify. One atomic save of term, vote
  * and entries would need transactions, and a test without crashes could not check it. The transport
  * gives no guarantees, so each message names its sender, receiver, cluster and incarnation.
+ *
+ * The internal ports are not public, because they have callbacks, streams and the rules of our own
+ * files, and they change. There is no method for a lock, because locks differ too much between
+ * storages. A later release may use further keys, and add optional methods.
  */
 
 import type { ServerEvents } from '../../cluster/host/index.ts'

@@ -27,7 +27,11 @@ import {
 } from './formats.ts'
 import type { ReplicaStorage } from './interfaces.ts'
 
-/** The size of the parts of a snapshot, and the maximum size of a record with several entries. */
+/**
+ * The size of the parts of a snapshot, and the maximum size of a record with several entries. Such
+ * values fit the limits of common databases, and saves can continue between the parts. A record
+ * holds several entries so that a save needs one call and one sync, without an API for batches.
+ */
 export const valueBytesMax: Limit = defineLimit('journal.valueBytesMax', 256 * 1024, 1000)
 
 /** Runs asynchronous tasks one after the other. After a failure, all further ones fail too. */
