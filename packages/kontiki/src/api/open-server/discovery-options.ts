@@ -119,6 +119,8 @@ export function discoverySetup(
     }
     return null
   }
+  // A removed member can return with its log. With a chosen `clusterId`, a later cluster could have
+  // the same id, and accept the log of another.
   const withLists = ['servers', 'bootstrap', 'join', 'joinToken', 'clusterId'] as const
   rejectIfSet(settings, withLists, 'must not be set together with discover')
   if (!Number.isInteger(size) || size < 1 || size > clusterSizeMax) {

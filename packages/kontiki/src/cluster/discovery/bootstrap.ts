@@ -16,6 +16,9 @@
  * Only answers are trusted, because any client can send a question. One instance must not bootstrap
  * alone, as it would acknowledge writes that only one disk has. Nor may the first `size` instances
  * that meet: seven could then make two clusters.
+ *
+ * A directory remembers that it has met a cluster. Otherwise a deploy onto empty disks during an
+ * outage would end in an empty store.
  */
 import type { Milliseconds } from '../../consensus/raft/index.ts'
 import type { ClusterRecord, InitialMember } from '../../consensus/storage/index.ts'

@@ -1,6 +1,9 @@
 /**
  * Compares the names that instances have for their clusters. Names only decide which cluster a new
  * instance may join. Members recognize each other by the cluster's id, so they can change names.
+ *
+ * The default name includes the search domain, because two namespaces of Kubernetes often run one
+ * manifest. Equal addresses do not make two names equal: stale records can list the same addresses.
  */
 import type { ClusterNames, InstanceInfo } from './messages.ts'
 
