@@ -6,6 +6,11 @@
  * all web sessions, and one that is behind would keep rate limits from ending. A member with a
  * wrong clock must still be able to lead, because it may be the only one with the whole log. State
  * machines, SQL and `every` use the clock of their own process.
+ *
+ * Timestamps in heartbeats would not be enough: followers do not hear each other, so a new leader
+ * could not tell which of two clocks is wrong. Without a majority of agreeing clocks, a member can
+ * choose one that is behind. Existing keys then last longer, and new ones end early once the time
+ * is corrected.
  */
 import type { ClientCore } from '../../consensus/client/index.ts'
 import {

@@ -2,6 +2,10 @@
  * Dry-runs this member's pending migrations on copies of its state, repeatedly, until they are
  * activated. So the first instance of a deploy already detects a faulty migration, and a leader
  * activates no version whose migration fails on another member.
+ *
+ * Each member's trial counts, because a corrected migration has the same name as the faulty one,
+ * which a follower may still have. That follower still stops if its migration fails only on a state
+ * that is newer than its last trial.
  */
 import { StepQueue, type Steps } from '../../base/steps.ts'
 import type { Milliseconds } from '../../consensus/raft/index.ts'

@@ -10,6 +10,11 @@
  * the limits of competing clients converge to equal shares.
  *
  * A command of unknown cost has the weight 1, and a small command of the store a fraction of that.
+ *
+ * The time that committed entries wait for the state machine limits the number of commands, and the
+ * rest of the round trip limits the bytes. The round trip alone would not do: slow syncs and
+ * distant members make it long, however few commands are in flight. Queries do not wait in the
+ * window, because some of them wait for a lock or run for minutes.
  */
 import type { Milliseconds } from '../raft/index.ts'
 import type { Backlog } from '../wire/index.ts'

@@ -1,6 +1,9 @@
 /**
  * The server's own disk: what it has made durable, and what the server does if the disk stops
  * responding or is full.
+ *
+ * A follower with a full disk still answers, or it would look dead, and its leader might step down.
+ * Free space plays no part in a vote, which must depend only on the logs (§3.6.1).
  */
 
 import { assert } from '../../base/assert.ts'

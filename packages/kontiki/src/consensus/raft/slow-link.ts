@@ -3,6 +3,10 @@
  * need many election timeouts to reach a follower, and the heartbeats behind it need as long. An
  * election would not make the link faster. So data that is arriving counts as contact, on the
  * follower and on the leader. Leases do not rely on this contact: they use `provenAt`.
+ *
+ * Sending all entries over the bulk connection would not help: heartbeats would overtake them, and
+ * the follower would refuse those. The leadership does not move to the fastest link, because a
+ * leader cannot measure the links between its followers.
  */
 
 import { brokenDiskTimeoutMs } from './disk.ts'

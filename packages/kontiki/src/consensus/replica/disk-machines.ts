@@ -4,6 +4,10 @@
  *
  * Only such a full snapshot can be sent to a follower or become a backup, so one is taken on
  * demand. It is soon replaced by a small one, because a server reads its snapshot at each start.
+ *
+ * So filling a member writes the state three times: into the leader's snapshot, into the member's,
+ * and into its files. Sending the files directly would need a second protocol, with its own rules
+ * for lost chunks, new leaders and crashes.
  */
 import { defineLimit, type Limit } from '../../base/limits.ts'
 import type { SaveBatch, SnapshotStore, Storage } from '../ports/index.ts'

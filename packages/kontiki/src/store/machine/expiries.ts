@@ -7,6 +7,9 @@
  * Leases would not do, because each new leader gives a lease its full time again. Locks do use
  * leases, because they must not end early when a clock is set. The store does not remember the
  * latest timestamp, or one far in the future would end all later keys at once.
+ *
+ * The timestamp does not come from the client, because every client would need a correct clock, and
+ * a put that waits out an outage would lose that part of its `ttl`.
  */
 import { latin1Decode, latin1Encode } from '../../base/bytes.ts'
 import { defineLimit } from '../../base/limits.ts'
