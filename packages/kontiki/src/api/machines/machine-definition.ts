@@ -53,7 +53,6 @@ export interface MachineDefinition<
    * Functions that convert an existing state, by version: `{ 2: (state) => { … } }`. Each runs
    * once, when the cluster reaches or passes its version. It changes the state in place, or returns
    * the new state. Like commands, they must be deterministic, and must never be changed or removed.
-   * A migration that you add after its version has become active never runs.
    */
   // biome-ignore lint/suspicious/noExplicitAny: the state has the type of an earlier version.
   readonly migrate?: Readonly<Record<number, (state: any) => unknown>> | undefined
