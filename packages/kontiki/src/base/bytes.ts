@@ -6,11 +6,11 @@
 /** The one name beyond ECMAScript that pure code uses. Every supported platform has it. */
 declare const TextDecoder: new (
   encoding: string,
-  options: { ignoreBOM: boolean },
+  options: { fatal: boolean; ignoreBOM: boolean },
 ) => { decode(bytes: Uint8Array): string }
 
 /** Keeps a leading U+FEFF, which is part of the stored data. */
-const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
+const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
 
 /** Up to this many bytes, a loop decodes ASCII faster than a call of TextDecoder. */
 const loopDecodeBytesMax = 16
@@ -77,10 +77,11 @@ export function utf8Decode(
 ): string | null {
   const short = end - start <= loopDecodeBytesMax ? decodeAscii(bytes, start, end) : null
   if (short !== null) return short
-  const part = end - start === bytes.length ? bytes : bytes.subarray(start, end)
-  const text = decoder.decode(part)
-  // Invalid bytes have become U+FFFD. The option `fatal` would throw, which takes far longer.
-  return !text.includes('\ufffd') || bytesEqual(utf8Encode(text), part) ? text : null
+  try {
+    return decoder.decode(end - start === bytes.length ? bytes : bytes.subarray(start, end))
+  } catch {
+    return null
+  }
 }
 
 function decodeAscii(bytes: Uint8Array, start: number, end: number): string | null {

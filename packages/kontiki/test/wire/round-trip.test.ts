@@ -136,6 +136,14 @@ describe('sizes', () => {
     )
   })
 
+  test('isText accepts the first and the last character of each length, but no part of one', () => {
+    for (const character of '\u0080\u07ff\u0800\uffff\u{10000}\u{10ffff}') {
+      const command = new TextEncoder().encode(`a${character}`)
+      expect(isText(command)).toBe(true)
+      expect(isText(command.subarray(0, -1))).toBe(false)
+    }
+  })
+
   test('isText agrees with the platform', () => {
     const platform = new TextDecoder('utf-8', { fatal: true })
     fc.assert(

@@ -577,7 +577,11 @@ export function sizeOfEntry({ index, term, kind, command }: Entry): number {
 /** Returns true if `command` can be sent as CommandName: it is UTF-8 and not empty. */
 export function isText(command: Uint8Array): boolean {
   for (let i = 0; i < command.length; i++) {
-    if ((command[i] as number) >= 0x80) return utf8Decode(command) !== null
+    const byte = command[i] as number
+    if (byte < 0x80) continue
+    // Most binary commands are already invalid here, which saves the decoder's costly exception.
+    const beginsCharacter = byte >= 0xc2 && ((command[i + 1] ?? 0) & 0xc0) === 0x80
+    return beginsCharacter && utf8Decode(command) !== null
   }
   return command.length > 0
 }
