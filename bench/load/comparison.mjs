@@ -25,7 +25,7 @@ function compared(key, old, value, unit) {
 }
 
 /** Formats a change. Lower is better for times and memory, higher for rates. Counts are neither. */
-function changeOf(ratio, unit) {
+function changeOf(ratio, unit = '') {
   const percent = `${((ratio - 1) * 100).toFixed(1)} %`
   const isRate = unit.endsWith('/s') || unit.endsWith('/CPU s')
   const isCost = /^(us|ms|CPU ms|MiB|bytes)(\/|$)/.test(unit)
