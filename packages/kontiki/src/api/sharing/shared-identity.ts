@@ -5,7 +5,7 @@ import { secretsIn } from '../../cluster/transport/index.ts'
 import type { SharedIdentity } from '../../cluster/worker-link/index.ts'
 import { identifyingSettings, parseServers } from '../settings/index.ts'
 
-/** The version of the frames in link/frames.ts. */
+/** The version of the frames in worker-link/frames.ts. */
 const linkProtocolVersion = '1'
 
 export const thisProcessId: string = `${process.pid} ${performance.timeOrigin}`

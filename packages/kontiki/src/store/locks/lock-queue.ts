@@ -269,7 +269,7 @@ export class LockQueue {
 
 /**
  * Whether the revision has jumped, faster than writes can raise it. That shows a restore or a
- * recovery, which sets the revision to the time in microseconds (member/continuation.ts).
+ * recovery, which sets the revision to the time in microseconds (`indexAfterRestore`).
  */
 function isRevisionJump(revisions: number, elapsedMs: number): boolean {
   return revisions > 200 * Math.max(elapsedMs, 1000)
