@@ -22,7 +22,7 @@ function importsOf(entry: string, folder: string = dist): string[] {
 
 test('the library loads a few files, and not one for each module', () => {
   const files = importsOf('index.js').filter((one) => one.startsWith(dist))
-  expect(files).toContain(join(dist, 'raft/bundle.js'))
+  expect(files).toContain(join(dist, 'consensus/raft/bundle.js'))
   expect(files.length).toBeLessThan(40)
 })
 
@@ -44,7 +44,7 @@ test.each(['index', 'client', 'raft'])('%s exports the names of its source', (na
 })
 
 test('the entries and the modules share their classes', () => {
-  const paths = ['index.js', 'client.js', 'client/index.js']
+  const paths = ['index.js', 'client.js', 'base/errors.js']
   const classes = new Set(paths.map((path) => load(path).KontikiError))
   expect([...classes]).toEqual([expect.any(Function)])
 })
