@@ -204,6 +204,21 @@ test.each([
   expect(await copy.rows('SELECT * FROM counts')).toEqual([[rowid]])
 })
 
+test('UPDATE OR REPLACE may run one cascade for several keys, and then nested triggers', async () => {
+  const copy = await withNotes([
+    'CREATE TABLE parents (id INTEGER PRIMARY KEY, a UNIQUE, b UNIQUE)',
+    'CREATE TABLE children (parent REFERENCES parents ON DELETE CASCADE)',
+    'INSERT INTO parents VALUES (1, 1, 1)',
+    trigger('AFTER UPDATE ON parents', addItem),
+    trigger('AFTER INSERT ON items', addLink),
+  ])
+  const update = 'UPDATE OR REPLACE parents SET a = 2, b = 2'
+  await copy.db.run(update)
+  expect(await copy.rows('SELECT * FROM counts')).toEqual([[7]])
+  await copy.write(trigger('BEFORE UPDATE ON parents', addLink))
+  await expect(copy.db.run(update)).rejects.toThrow('last_insert_rowid() before the first insert')
+})
+
 test('before the sixth revision, a transaction warns of the rowid beside FTS4', async () => {
   const warnings = collectWarnings()
   const copy = new SimulatedCopy({ migrations: tables })
