@@ -34,7 +34,7 @@ export function date(at: number): string {
 
 /** The wall-clock time with the browser's time zone, and with the date unless it is today. */
 export function time(at: number): string {
-  const clock = new Date(at).toLocaleTimeString('en-GB', { timeZoneName: 'short' })
+  const clock = new Date(at).toLocaleTimeString('en-GB', { timeStyle: 'long' })
   return date(at) === date(Date.now()) ? clock : `${date(at)}, ${clock}`
 }
 
