@@ -46,14 +46,19 @@ export function linkViolations(
 const folders = 'src|test|docs|course|bin|scripts|proto|packages|bench|examples'
 const pathInText = new RegExp(`(?<![\\w./-])(?:${folders})/[\\w.*<>/-]*[\\w*/](#[\\w-]+)?`, 'g')
 
-/** Paths from the root, with their headings, in documents and code. `*` stands for any name. */
+/**
+ * Paths in documents and code, with their headings, that lead nowhere from the root or from the
+ * file's own folder. `*` stands for any name.
+ */
 export function pathViolations({ path, text }: Document, files: readonly string[]): Violation[] {
   const violations: Violation[] = []
   for (const [line, number] of linesOf(text)) {
     for (const named of new Set(line.match(pathInText))) {
       if (/[<>]/.test(named) || named.includes('NNNN')) continue
       const [file = '', anchor] = named.split('#')
-      if (!isThere(file.replace(/\/$/, ''), files) || !hasHeading(file, anchor)) {
+      const isFound = (one: string): boolean =>
+        isThere(one.replace(/\/$/, ''), files) && hasHeading(one, anchor)
+      if (![file, posix.join(posix.dirname(path), file)].some(isFound)) {
         violations.push(`${path}:${number} names ${named}, which is not there`)
       }
     }
