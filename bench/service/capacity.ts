@@ -1,4 +1,4 @@
-/** Measures one system of the service: its highest rate, and its latencies and costs at that rate. */
+/** Measures one system of the service: its highest rate, and the latencies and costs there. */
 import type { Settings } from '../load/benchmark.js'
 import type { Group } from '../load/group.mjs'
 import { closedLoop } from '../load/loops.mjs'

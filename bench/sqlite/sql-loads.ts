@@ -24,7 +24,7 @@ export const accountsSchema: string = `
   CREATE TABLE accounts (id INTEGER PRIMARY KEY, balance INTEGER NOT NULL);
   INSERT INTO accounts VALUES ${Array.from({ length: accounts }, (_, id) => `(${id}, 1000)`)}`
 
-/** Returns the source and the target of a transfer. The source is lower, which prevents deadlocks. */
+/** Returns a transfer's source and target. The source is lower, which prevents deadlocks. */
 export function nextAccounts({ isOnOneRow }: SqlLoad): [number, number] {
   const half = accounts / 2
   const random = (): number => Math.floor(Math.random() * half)

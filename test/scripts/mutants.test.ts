@@ -1,6 +1,6 @@
 /**
- * Checks the list of mutants (test/rigs/mutants) before any of them runs: each can be applied to the
- * current code, and test/rigs/mutants/results.tsv has its result.
+ * Checks the list of mutants (test/rigs/mutants) before any of them runs: each can be applied to
+ * the current code, and test/rigs/mutants/results.tsv has its result.
  */
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'

@@ -172,7 +172,8 @@ describe('imports', () => {
 
   test('are refused past the index file, out of the package, and without an extension', () => {
     expect(of("import { a } from '../raft/log.ts'", server)).toEqual([
-      `${server}:1 packages/kontiki/src/consensus/raft is imported through its index.ts: '../raft/log.ts'`,
+      `${server}:1 packages/kontiki/src/consensus/raft is imported through its index.ts: ` +
+        "'../raft/log.ts'",
     ])
     expect(of("import { a } from '../../../test/a.ts'")).toHaveLength(1)
     expect(of("import { a } from './log'")).toHaveLength(1)
@@ -265,9 +266,7 @@ describe('documents', () => {
       'docs/sample.md:2 links to nowhere.md, which is not there',
     ])
     expect(
-      of(
-        '[x](../package.json) [y](https://example.org/x) [z](../packages/kontiki/src/consensus/raft)',
-      ),
+      of('[x](../package.json) [y](https://example.org/x) [z](../packages/kontiki/src/consensus)'),
     ).toEqual([])
     expect(of('`[x](nowhere.md)`')).toEqual([])
     expect(of('[x](decisions/0002-callbacks-at-the-ports.md#no-such-heading)')).toHaveLength(1)

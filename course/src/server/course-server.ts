@@ -1,7 +1,7 @@
 /**
- * The server of the course project. It extends the replica of packages/kontiki/src/consensus/replica by the
- * Failed state (C13), by the forwarding of commands (C12), and by counters for dropped messages
- * (C10). The rules C3 to C20 are in course/src/conformance/rules.ts.
+ * The server of the course project. It extends the library's replica by the Failed state (C13), by
+ * the forwarding of commands (C12), and by counters for dropped messages (C10). The rules C3 to C20
+ * are in course/src/conformance/rules.ts.
  */
 import { assert, unreachable } from 'kontiki/internal/base/assert.js'
 import type { Random } from 'kontiki/internal/base/random.js'

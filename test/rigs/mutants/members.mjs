@@ -173,7 +173,9 @@ export const mutantsOfMembership = [
     name: 'learner-stands-for-election',
     file: 'packages/kontiki/src/consensus/raft/election.ts',
     replace: '  if (isVoter(configuration, id)) return isNamedIn(',
-    by: '  if (isVoter(configuration, id) || configuration.learners.includes(id)) return isNamedIn(',
+    by:
+      '  if (isVoter(configuration, id) || configuration.learners.includes(id))' +
+      ' return isNamedIn(',
     bug: 'a learner starts elections, and raises terms (§4.2.1)',
     tests: plays,
   },

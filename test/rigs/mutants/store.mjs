@@ -33,7 +33,8 @@ const revisions = [
     file: machine,
     replace: '          this.#state.publish()\n          return result\n',
     by:
-      "          if (result.kind === 'delete' && result.deleted === 0) this.#state.revision += 1\n" +
+      "          if (result.kind === 'delete' && result.deleted === 0)" +
+      ' this.#state.revision += 1\n' +
       '          this.#state.publish()\n          return result\n',
     bug: 'deleting nothing takes a revision',
     overrides,

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest'
 import { defineMachine } from '../../src/index.ts'
 import { Cluster } from './simulated.ts'
 
-test('a new version is activated if the timeouts in the settings exceed the round trip', async () => {
+test('a new version is activated if the configured timeouts exceed the round trip', async () => {
   const cluster = await Cluster.start(3, {}, 0)
   cluster.connections.options = { ...cluster.connections.options, delayMs: () => 600 }
   const raft = { electionTimeoutMinMs: 3000, electionTimeoutMaxMs: 6000, heartbeatIntervalMs: 300 }

@@ -1,7 +1,6 @@
 /**
- * A damaged log that is given up and replaced by an empty one
- * (packages/kontiki/src/consensus/storage/open-log.ts), and the limit of terms, which shows in which terms it
- * may have voted.
+ * A damaged log that is given up and replaced by an empty one (storage/open-log.ts), and the limit
+ * of terms, which shows in which terms it may have voted.
  */
 import { describe, expect, test } from 'vitest'
 import { Random } from '../../src/base/random.ts'

@@ -204,7 +204,7 @@ test.each([
   expect(await copy.rows('SELECT * FROM counts')).toEqual([[rowid]])
 })
 
-test('UPDATE OR REPLACE may run one cascade for several keys, and then nested triggers', async () => {
+test('UPDATE OR REPLACE may share a cascade among keys, and run nested triggers', async () => {
   const copy = await withNotes([
     'CREATE TABLE parents (id INTEGER PRIMARY KEY, a UNIQUE, b UNIQUE)',
     'CREATE TABLE children (parent REFERENCES parents ON DELETE CASCADE)',

@@ -1,8 +1,7 @@
 /**
  * The core of a client (§6.2 to §6.4): it finds the leader, keeps a session, sends lost requests
  * again, and reports the outcome of every operation. It uses only ports, so the simulator runs the
- * same code. This file starts and ends operations; packages/kontiki/src/consensus/client/sending.ts sends
- * them.
+ * same code. This file starts and ends operations; sending.ts sends them.
  */
 import { noBytes } from '../../base/bytes.ts'
 import { KontikiError, type KontikiErrorCode, type Outcome } from '../../base/errors.ts'
@@ -198,7 +197,7 @@ export class ClientCore implements OperationOwner {
     return this.#begin(operation)
   }
 
-  /** Sends any other request of the table in packages/kontiki/src/consensus/wire/client-methods.ts. */
+  /** Sends any other request of the table in wire/client-methods.ts. */
   call<M extends ClientMethod>(
     method: M,
     fields: RequestFields<M>,

@@ -4,8 +4,7 @@
  * address: it answers through the connection that the other has opened.
  *
  * The first frame is a hello. It identifies the sender and the server that it wants to reach. The
- * answer is a welcome or a refusal, which packages/kontiki/src/cluster/member decides, over TCP as in the
- * simulator.
+ * answer is a welcome or a refusal, which cluster/member decides, over TCP as in the simulator.
  */
 import type { Milliseconds, ServerId } from '../raft/index.ts'
 import type { ArrivalPlace, Connection, ConnectionHandlers } from './connections.ts'

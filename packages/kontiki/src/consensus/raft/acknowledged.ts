@@ -1,8 +1,8 @@
 /**
  * A record of the terms and entries that other servers have acknowledged to this one as durable. A
  * server that returns with less has lost data, even if its data directory is the same (§3.8). The
- * core does not use this record. packages/kontiki/src/cluster/member uses it to reject such servers. It is
- * lost when the process ends.
+ * core does not use this record. cluster/member uses it to reject such servers. It is lost when
+ * the process ends.
  */
 import { incarnationOf, isMember } from './configuration.ts'
 import type { Leader } from './role.ts'

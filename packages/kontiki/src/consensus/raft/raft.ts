@@ -82,7 +82,7 @@ import type { LogIndex, Milliseconds } from './types.ts'
  * One Raft server. The driver passes inputs to `step`, and carries out what `takeEffects` returns.
  */
 export class Raft {
-  /** Drivers, tests and tools may read the state. Only packages/kontiki/src/consensus/raft changes it. */
+  /** Drivers, tests and tools may read the state. Only the code in this folder changes it. */
   readonly state: RaftState
 
   constructor(setup: RaftSetup) {

@@ -64,7 +64,7 @@ export interface SnapshotAnswer {
   readonly failure: string | null
 }
 
-/** The activity of a server: see Observation in packages/kontiki/src/consensus/replica/observer.ts. */
+/** The activity of a server: see Observation in replica/observer.ts. */
 export interface ObservedAnswer {
   readonly kind: 'observed'
   /** The time of the server's clock. */

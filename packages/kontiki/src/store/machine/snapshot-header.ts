@@ -1,4 +1,4 @@
-/** Reads and changes the store's header in the snapshot of a server, for a restore or a recovery. */
+/** Reads and changes the store's header in a server's snapshot, for a restore or a recovery. */
 import {
   checkedContinuation,
   SectionReader,

@@ -1,7 +1,7 @@
 /**
- * Simulated connections between servers, in place of the TCP transport in
- * packages/kontiki/src/cluster/transport. Handshake messages are not encoded: an empty frame is sent, and
- * the receiver looks up the message object by that frame. The transport's tests cover the encoding.
+ * Simulated connections between servers, in place of the TCP transport. Handshake messages are not
+ * encoded: an empty frame is sent, and the receiver looks up the message object by that frame. The
+ * transport's tests cover the encoding.
  */
 import type {
   Connection,
