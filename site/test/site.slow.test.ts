@@ -67,7 +67,7 @@ test('a search for "kubernetes" leads to the page on Kubernetes', async () => {
 
 test.for([
   ['figure 8', 'lecture.html#l8-'],
-  ['why persist votedFor', 'lecture.html#l3-'],
+  ['why persist votedFor', 'lecture.html#what-must-a-server-persist'],
   ['why is the number of servers odd', 'lecture.html#why-does-a-cluster'],
   ['read without quorum', 'troubleshooting.html#loss-of-quorum'],
 ])('a search for "%s" has its answer among five results', async ([query = '', answer = '']) => {
