@@ -13,13 +13,15 @@ import { expect, onTestFinished, test } from 'vitest'
 import { type Program, runNode, Workplace } from '../harness/running.ts'
 import { waitFor } from '../harness/waiting.ts'
 
-const scripts = join(import.meta.dirname, '../../scripts')
-const { bundle } = (await import(join(scripts, 'bundle.mjs'))) as { bundle(): Promise<string> }
+const root = join(import.meta.dirname, '../..')
+const { bundle } = (await import(join(root, 'scripts/bundle.mjs'))) as {
+  bundle(): Promise<string>
+}
 
 const patient = { timeout: 600_000 }
 
 test('from the last release, with a rollback, no write fails', patient, async () => {
-  const command = [join(scripts, 'rolling-upgrade.mjs'), '--json']
+  const command = [join(root, 'test/rigs/rolling-upgrade.mjs'), '--json']
   // The exit status also depends on the speed of the machine.
   const { stdout, stderr } = await runNode(command)
   expect(stderr).toBe('')
