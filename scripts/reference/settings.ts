@@ -31,6 +31,9 @@ unknown setting causes an \`OptionError\`.`
 /** Most programs need only these settings of `openStore`, so they have a list of their own. */
 const usualSettings = ['dataDir', 'discover', 'secret', 'listen', 'machines', 'size', 'timeoutMs']
 
+/** The settings that say where a cluster is, or what it runs on, come first in each list. */
+const leadingSettings = /^(id|servers|discover|dataDir|voters|storage|transport|machine)$/
+
 /** Settings of `openStore` that are objects of further options, with the defaults of those. */
 const groups: Readonly<Record<string, object>> = {
   raft: raftOptions(raftDefaults),
@@ -52,7 +55,8 @@ function settingsOf(section: string): ts.Symbol[] {
   const types = settingsTypes.filter((one) => sectionOf(one.name) === section)
   const all = types.flatMap((one) => propertiesOf(typeOf(one)))
   const described = all.filter((setting) => descriptionOf(setting).length > 0)
-  return [...described, ...all].filter(({ name }, i, sorted) => {
+  const leading = described.filter(({ name }) => leadingSettings.test(name))
+  return [...leading, ...described, ...all].filter(({ name }, i, sorted) => {
     return sorted.findIndex((other) => other.name === name) === i
   })
 }
