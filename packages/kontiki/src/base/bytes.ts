@@ -79,8 +79,10 @@ export function utf8Decode(
   if (short !== null) return short
   try {
     return decoder.decode(end - start === bytes.length ? bytes : bytes.subarray(start, end))
-  } catch {
-    return null
+  } catch (error) {
+    // Other errors, such as a stack overflow, say nothing about the bytes.
+    if ((error as Error).name === 'TypeError') return null
+    throw error
   }
 }
 
