@@ -1,6 +1,6 @@
 /** `kontiki serve` with `--auto-tls` or a secret, and its page with TLS. */
 
-import { X509Certificate } from 'node:crypto'
+import { randomBytes, X509Certificate } from 'node:crypto'
 import { once } from 'node:events'
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import type { IncomingMessage } from 'node:http'
@@ -31,18 +31,19 @@ test('servers with a secret answer only clients with it, or with its folder', as
     store.remove()
     rmSync(folder, { recursive: true })
   })
-  const fileWith = (secret: string): string[] => {
-    writeFileSync(join(folder, secret.slice(0, 1)), `${secret}\r\n`)
-    return ['--secret-file', join(folder, secret.slice(0, 1))]
+  const fileWith = (text: string): string[] => {
+    writeFileSync(join(folder, text.slice(0, 1)), `${text}\r\n`)
+    return ['--secret-file', join(folder, text.slice(0, 1))]
   }
-  const [right, wrong] = [fileWith('r0'.repeat(16)), fileWith('w0'.repeat(16))]
+  const secret = randomBytes(32).toString('hex')
+  const [right, wrong] = [fileWith(`r${secret}`), fileWith(`w${secret}`)]
   const runs = await Promise.all(['a', 'b'].map((name) => store.start(name, ...right)))
   const put = ['kv', 'put', 'color', 'green']
   await store.runUntil([...put, ...right], ({ status }) => status === 0)
   expect((await store.run(['member', 'list', ...right])).status).toBe(0)
   expect((await store.run([...put, ...wrong, '--timeout', '2s'])).stderr).toMatch(/another secret/)
   await waitFor('the warning', () => runs.some(({ stderr }) => stderr.includes('another secret')))
-  expect(runs.map(({ stderr }) => stderr).join()).not.toContain('r0r0')
+  expect(runs.map(({ stderr }) => stderr).join()).not.toContain(secret)
   expect((await store.run([...put, ...fileWith('short')])).stderr).toMatch(/at least 32 char/)
   expect((await store.run([...put, ...right, '--tls', 'a'])).status).toBe(2)
   await store.run(['certs', join(folder, 'etcd'), '--from-secret', right[1] as string])
