@@ -4,7 +4,6 @@ import { openStore } from 'kontiki'
 import { beforeAll, expect, test } from 'vitest'
 import { directory, kontiki } from '../../../../test/harness/built-stores.ts'
 import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
-import { realConditions } from './conditions.ts'
 import { RealService } from './real-service.ts'
 import { SimulatedService } from './simulated-service.ts'
 
@@ -22,22 +21,24 @@ test('a follower names a frozen member', async () => {
 
 test('a client names the member for which a feature waits', async () => {
   const service = await RealService.create()
-  await realConditions['upgraded, grown from one, and a voter is down']?.create?.(service)
+  await service.start('abc', { isPrevious: true })
   await service.ready()
-  await service.stop('c')
+  for (const id of 'cba') await service.stop(id)
+  await service.start('ab', { isPrevious: false })
+  await service.ready()
   const { db } = service.connect().machines
   const temporary = 'CREATE TEMP TABLE scratch (n)'
+  // The last release has these features too, so they do not wait for c.
+  await db.batch([{ sql: temporary }, { sql: 'DROP TABLE scratch' }])
+  await db.transaction((tx) => tx.run(temporary))
+  expect(await db.run('INSERT INTO notes VALUES (?)', ['x'.repeat(1.7e6)])).toMatchObject({
+    changes: 1,
+  })
   const commands = { sell: () => 1, refund: () => 1 }
   const tickets = kontiki.defineMachine({ version: 1, state: () => ({}), commands, queries: {} })
   await using newer = kontiki.connectStore({ servers: service.addresses, machines: { tickets } })
-  for (const call of [
-    () => db.batch([{ sql: temporary }, { sql: 'DROP TABLE scratch' }]),
-    () => db.transaction((tx) => tx.run(temporary)),
-    () => db.run('INSERT INTO notes VALUES (?)', ['x'.repeat(1.7e6)]),
-    () => newer.machines.tickets.commands.refund(),
-  ]) {
-    await service.eventually(() => expect(call()).rejects.toThrow('; c does not answer'))
-  }
+  const refund = () => newer.machines.tickets.commands.refund()
+  await service.eventually(() => expect(refund()).rejects.toThrow('; c does not answer'))
 })
 
 test('the metric can_serve is 0 after a failed migration, like health()', async () => {
