@@ -157,6 +157,8 @@ describe('a directory with key-value commands and no record', () => {
     const [apply, query] = [vi.fn(() => Uint8Array.of(0)), vi.fn(() => Uint8Array.of(0))]
     const stateMachine = { apply, query, snapshot: () => [], restore() {} }
     const server = await openServer({ ...settings, stateMachine, codecs: bytesCodecs })
+    // This machine gives other results, which the server may notice before it closes.
+    server.on('error', ({ code }) => expect(code).toBe('REPLAY_CHANGED'))
     await waitFor('both commands', () => apply.mock.calls.length === 2)
     await server.close()
     expect(query).not.toHaveBeenCalled()
