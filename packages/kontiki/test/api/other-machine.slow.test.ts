@@ -158,7 +158,7 @@ describe('a directory with key-value commands and no record', () => {
     const stateMachine = { apply, query, snapshot: () => [], restore() {} }
     const server = await openServer({ ...settings, stateMachine, codecs: bytesCodecs })
     // This machine gives other results, which the server may notice before it closes.
-    server.on('error', ({ code }) => expect(code).toBe('REPLAY_CHANGED'))
+    server.on('error', (error) => expect(error).toMatchObject({ code: 'REPLAY_CHANGED' }))
     await waitFor('both commands', () => apply.mock.calls.length === 2)
     await server.close()
     expect(query).not.toHaveBeenCalled()
