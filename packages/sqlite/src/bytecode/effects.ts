@@ -51,6 +51,7 @@ export interface Instruction {
   readonly p2: number
   readonly p3: number
   readonly p4: string
+  readonly p5: number
   /** For an instruction that opens a cursor: the table whose root page is `p2`. */
   readonly table: string | undefined
 }
@@ -80,7 +81,7 @@ export function programsOf(
   tables: Pick<Map<number, string>, 'get'>,
 ): Instruction[][] {
   const programs: Instruction[][] = []
-  for (const [at, opcode, p1, p2, p3, p4] of driver.prepare(`EXPLAIN ${sql}`).all(...values)) {
+  for (const [at, opcode, p1, p2, p3, p4, p5] of driver.prepare(`EXPLAIN ${sql}`).all(...values)) {
     if (at === 0n) programs.push([])
     const table = /^(OpenRead|OpenWrite|ReopenIdx)$/.test(String(opcode))
       ? (tables.get(p3 === 1n ? -Number(p2) : Number(p2)) ?? 'sqlite_schema')
@@ -92,6 +93,7 @@ export function programsOf(
       p2: Number(p2),
       p3: Number(p3),
       p4: String(p4),
+      p5: Number(p5),
       table,
     })
   }

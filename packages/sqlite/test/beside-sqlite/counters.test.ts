@@ -204,19 +204,39 @@ test.each([
   expect(await copy.rows('SELECT * FROM counts')).toEqual([[rowid]])
 })
 
-test('UPDATE OR REPLACE may share a cascade among keys, and run nested triggers', async () => {
+const parents = 'CREATE TABLE parents (id INTEGER PRIMARY KEY, a UNIQUE, b UNIQUE)'
+
+test.each([
+  ['UPDATE OR REPLACE parents SET a = 2, b = 2', 'UPDATE', parents],
+  [
+    'UPDATE parents SET a = 2, b = 2',
+    'UPDATE',
+    parents.replaceAll('UNIQUE', '$& ON CONFLICT REPLACE'),
+  ],
+  ['REPLACE INTO parents VALUES (2, 2, 2)', 'INSERT', `${parents} WITHOUT ROWID`],
+])('%s may share a cascade among keys, and run nested triggers', async (write, event, table) => {
   const copy = await withNotes([
-    'CREATE TABLE parents (id INTEGER PRIMARY KEY, a UNIQUE, b UNIQUE)',
+    table,
     'CREATE TABLE children (parent REFERENCES parents ON DELETE CASCADE)',
     'INSERT INTO parents VALUES (1, 1, 1)',
-    trigger('AFTER UPDATE ON parents', addItem),
+    trigger(`AFTER ${event} ON parents`, addItem),
     trigger('AFTER INSERT ON items', addLink),
   ])
-  const update = 'UPDATE OR REPLACE parents SET a = 2, b = 2'
-  await copy.db.run(update)
+  await copy.db.run(write)
   expect(await copy.rows('SELECT * FROM counts')).toEqual([[7]])
-  await copy.write(trigger('BEFORE UPDATE ON parents', addLink))
+  await copy.write(trigger(`BEFORE ${event} ON parents`, addLink))
+  await expect(copy.db.run(write)).rejects.toThrow('last_insert_rowid() before the first insert')
+})
+
+test('UPDATE OR REPLACE needs an earlier insert if its trigger repeats another', async () => {
+  const copy = await withNotes([
+    trigger('AFTER UPDATE ON notes', addLink + "INSERT INTO items VALUES ('b');".repeat(2)),
+    trigger('AFTER INSERT ON items', 'SELECT 1;'),
+  ])
+  const update = 'UPDATE OR REPLACE notes SET text = 1'
   await expect(copy.db.run(update)).rejects.toThrow('last_insert_rowid() before the first insert')
+  await copy.write(addItem, update)
+  expect(await copy.rows('SELECT * FROM counts')).toEqual([[7]])
 })
 
 test('before the sixth revision, a transaction warns of the rowid beside FTS4', async () => {
