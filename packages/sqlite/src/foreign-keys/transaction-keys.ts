@@ -9,7 +9,13 @@ import { presumedRebuildSql } from '../engine/replaced-tables.ts'
 import type { PackedTable } from '../engine/values.ts'
 import { droppedTable } from '../sql/dropped-table.ts'
 import { kindOf, SqlError } from '../sql/errors.ts'
-import { type KeySetting, parseForeignKeys, readsForeignKeys } from '../sql/pragma.ts'
+import {
+  isOn,
+  type KeySetting,
+  parseForeignKeys,
+  parsePragma,
+  readsForeignKeys,
+} from '../sql/pragma.ts'
 import { firstWordOf, isTemporaryDefinition } from '../sql/sql-text.ts'
 import {
   checkedCommitAdvice,
@@ -62,6 +68,8 @@ export class TransactionKeys {
   /** Whether the transaction's own last pragma was OFF. ON restores the connection's. */
   #hasOwnOff = false
   #hasMetUnknownSetting = false
+  /** The transaction's value of `PRAGMA defer_foreign_keys`. */
+  #areDeferred = false
   #schema: KeySchema | null = null
   /** The SQL of the temporary objects, whose triggers the schema does not show. */
   readonly #temporaryDefinitions: string[] = []
@@ -111,6 +119,9 @@ export class TransactionKeys {
     }
     // Answer this pragma locally: if recorded, it would conflict once foreign keys are turned off.
     if (readsForeignKeys(sql)) return [['foreign_keys'], [[Number(this.areEnforced)]], 0, 0]
+    const pragma = parsePragma(sql)
+    if (pragma?.name === 'defer_foreign_keys' && pragma.value !== null)
+      this.#areDeferred = isOn(pragma.value)
     if (isTemporaryDefinition(sql)) this.#temporaryDefinitions.push(sql)
     const expected = this.#hasOwnOff ? 'off' : ofConnection
     const verb = firstWordOf(sql)
@@ -186,7 +197,7 @@ export class TransactionKeys {
       await this.#refills.noteChange(sql, schema.keys, (key) => hasChildRows(key, host))
     const all = findThreats(schema, [sql, ...this.#temporaryDefinitions])
     // Keep all threats to such a key: UPDATE OR REPLACE deletes one parent, and moves another.
-    const actingKeys = all.filter(actsAtOnce).map(({ key }) => key)
+    const actingKeys = all.filter((one) => actsAtOnce(one, this.#areDeferred)).map(({ key }) => key)
     const threats = all.filter(({ key }) => expected === 'unknown' || actingKeys.includes(key))
     if (threats.length === 0) return await execute()
     await this.#turnOff(host)
@@ -235,7 +246,9 @@ export class TransactionKeys {
 }
 
 /** Whether SQLite acts at the statement. The commit's own check does what a deferred key does. */
-function actsAtOnce({ key, action }: Threat): boolean {
+function actsAtOnce({ key, action }: Threat, areAllDeferred: boolean): boolean {
+  // The pragma defers RESTRICT too.
+  if (areAllDeferred) return changesChildren(action)
   return action !== 'NO ACTION' || !key.mayBeDeferred
 }
 

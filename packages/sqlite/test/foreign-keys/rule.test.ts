@@ -118,6 +118,26 @@ test('after a rebuild, a deferred key lets a parent be inserted again', async ()
   expect(await owners()).toEqual(['Eve'])
 })
 
+const defer = 'PRAGMA defer_foreign_keys = ON'
+
+test.each(['ON UPDATE RESTRICT', ''])('after a rebuild, a pragma defers %j', async (action) => {
+  const { batch, owners } = open('reserved', withAction(action))
+  const renumber = ['UPDATE notes SET owner = 7', 'UPDATE users SET id = 7 WHERE id = 2']
+  const undeferred = batch(off, on, defer, 'PRAGMA defer_foreign_keys = OFF', ...renumber)
+  await expect(undeferred).rejects.toThrow('foreign keys stay off')
+  await batch(off, on, defer, ...renumber)
+  expect(await owners()).toEqual(['Bob'])
+})
+
+test.each([
+  [family, [removeBob, addEve], 'needs a cascade'],
+  [withAction(''), [removeBob], /foreign key/i],
+])('after a rebuild, deferred keys still protect child rows: %#', async (schema, all, error) => {
+  const { batch, owners } = open('reserved', schema)
+  await expect(batch(off, on, defer, ...all)).rejects.toThrow(error)
+  expect(await owners()).toEqual(['Bob'])
+})
+
 describe.each([
   ['with', family],
   ['without', `${family}; DELETE FROM notes`],
