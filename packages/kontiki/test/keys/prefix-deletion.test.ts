@@ -59,6 +59,22 @@ describe.each(['new members', 'a member of 0.10.0'])('with %s', (members) => {
     expect(Object.keys(await contentsOf(ada))).toEqual(internalKeys)
   })
 
+  test('a transaction with the most operations can delete prefixes', async () => {
+    const { ada } = open()
+    for (const key of ['users/0/a', 'users/127/a', 'users/128/a']) await ada.put(key, 1)
+    if (isOld) refuseDataDeletions()
+    await ada.transaction({ do: numbers(128).map((n) => ({ delete: { prefix: `users/${n}/` } })) })
+    expect(Object.keys(await contentsOf(ada))).toEqual(['users/128/a'])
+  })
+
+  test('delete counts the keys of a prefix without internal keys', async () => {
+    const { ada } = open()
+    for (const key of ['users/a', 'users/b', 'users0']) await ada.put(key, 1)
+    if (isOld) refuseDataDeletions()
+    expect(await ada.delete({ prefix: 'users/' })).toMatchObject({ deleted: 2 })
+    expect(Object.keys(await contentsOf(ada))).toEqual(['users0'])
+  })
+
   test('a lock below a deleted prefix stays with its holder', async () => {
     const { ada } = await openWithAllKinds()
     if (isOld) refuseDataDeletions()

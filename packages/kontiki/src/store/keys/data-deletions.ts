@@ -29,7 +29,7 @@ const pageSize = 10_000
 
 const reservedRanges = reservedPrefixes.map((prefix) => keysWithPrefix(bytesOf(prefix)) as Range)
 
-/** Sends a command with `onlyData`. If it has to be replaced, the result is a transaction's. */
+/** Sends a command with `onlyData`. If it has to be replaced, the result may be a transaction's. */
 export async function deleteData(
   connection: StoreConnection,
   expiring: ExpiringWrites,
@@ -49,20 +49,24 @@ export async function deleteData(
     const success = await Promise.all(one.success.map(replace))
     return { ...one, success, failure: await Promise.all(one.failure.map(replace)) }
   }
-  return await expiring.transaction((await replace(command)) as TransactionRequest, settings)
+  const replacement = await replace(command)
+  if (replacement.kind === 'transaction') return await expiring.transaction(replacement, settings)
+  return await connection.propose(replacement, settings)
 }
 
-/** Returns a transaction that deletes a range, except for the internal keys that exist now. */
+/** Returns an operation that deletes a range, except for the internal keys that exist now. */
 async function deletionsOfData(
   connection: StoreConnection,
   keys: Range,
   settings: ProposeSettings,
-): Promise<TransactionRequest> {
+): Promise<Operation> {
   const success: DeleteRequest[] = []
   for (const part of without(keys, reservedRanges)) {
     const gaps = without(part, await lockKeysIn(connection, part, settings))
     for (const gap of gaps) success.push({ kind: 'delete', keys: gap, withPrevious: false })
   }
+  // The operations of a nested transaction count towards the limit of the outer one.
+  if (success.length === 1) return success[0] as DeleteRequest
   return { kind: 'transaction', conditions: [], success, failure: [] }
 }
 
