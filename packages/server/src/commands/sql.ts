@@ -20,6 +20,7 @@ import {
 } from '@kontiki/sqlite/internal'
 import { Command, Option } from 'commander'
 import { type ClientSettings, connectStore, KontikiError, type OperationSettings } from 'kontiki'
+import { statusIn } from 'kontiki/internal/api/sharing/index.js'
 import { printable } from 'kontiki/internal/base/printable.js'
 import { isBytes } from 'kontiki/internal/base/realms.js'
 import { sizeText } from 'kontiki/internal/base/space.js'
@@ -195,9 +196,7 @@ async function serveIfReachable(
 /** Whether the cluster has TLS. The connection to the member of `--data-dir` does not show that. */
 async function hasTls(flags: SqlFlags): Promise<boolean> {
   if (flags.dataDir === undefined) return flags.tls !== undefined
-  const client = clientsFor(flags)(addressList(flags.servers))
-  const reports = await client.status().finally(() => client.close())
-  return reports.some(({ status }) => status === null || status.certificateExpiresAt !== undefined)
+  return (await statusIn(flags.dataDir)).certificateExpiresAt !== undefined
 }
 
 /** Returns the name of the store's only database, from the first server that answers. */

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { openDatabase } from '@kontiki/sqlite'
 import { libsqlHandler } from '@kontiki/sqlite/libsql'
 import { defineMachine, openServer, openStore } from 'kontiki'
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { Workplace } from '../../../../test/harness/running.ts'
 import { sampleOf } from '../../../../test/harness/sample.ts'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
@@ -216,4 +216,22 @@ test('kontiki sql --listen reads KONTIKI_INSECURE', async () => {
   const open = (value: string) => run(args, { [token]: 'weak', KONTIKI_INSECURE: value }, /url: /)
   await expect(open('false')).rejects.toThrow(weakToken)
   await open('true')
+})
+
+test.each([
+  { kind: 'an open cluster', secret: undefined, outcome: /url: |cannot listen/ },
+  { kind: 'a cluster with a secret', secret: credentials.good, outcome: /--cert-file must be set/ },
+])('a member that is down does not change the rule for $kind', async ({ secret, outcome }) => {
+  const free = await freePorts(3)
+  const servers = ['a', 'b', 'c'].map((id, i) => `${id}=127.0.0.1:${free[i]}`).join(',')
+  const folder = `three-${++startCount}`
+  const open = (id: string) =>
+    openDatabase({ id, servers, secret, bootstrap: true, dataDir: path(`${folder}-${id}`) })
+  const [a, b, c] = await Promise.all([open('a'), open('b'), open('c')])
+  onTestFinished(async () => void (await Promise.all([a.close(), b.close(), c.close()])))
+  await a.run('CREATE TABLE notes (text)')
+  await c.close()
+  // The port is taken, so the command ends right after it has applied the rule.
+  const args = ['sql', `--listen=0.0.0.0:${free[0]}`, `--data-dir=${folder}-a`]
+  await run(args, { [token]: credentials.good }, outcome)
 })
