@@ -10,8 +10,9 @@ import {
   transactionControl,
 } from '../session/session.ts'
 import { answerTuning } from '../session/tuning.ts'
-import { SqlError } from '../sql/errors.ts'
+import { kindOf, SqlError } from '../sql/errors.ts'
 import { parseForeignKeys } from '../sql/pragma.ts'
+import { firstWordOf } from '../sql/sql-text.ts'
 import { LateWrites } from './late-writes.ts'
 import type { MigrationScope, OrmTransaction } from './migration-scope.ts'
 import { drainNested } from './nested-callbacks.ts'
@@ -67,7 +68,8 @@ export class OrmConnection {
       return table
     } catch (error) {
       recordFailure(sql)
-      throw error
+      const isLargeInsert = kindOf(error) === 'remoteLimit' && firstWordOf(sql) === 'insert'
+      throw isLargeInsert ? largeInsertError() : error
     }
   }
 
@@ -153,4 +155,10 @@ export class OrmConnection {
     const transaction = (await this.#transaction) ?? this.#migrations.current
     if (transaction) await prepareRebuild(transaction)
   }
+}
+
+/** The adapters add RETURNING to some inserts, so the program may not have asked for a result. */
+function largeInsertError(): SqlError {
+  const problem = 'the ids and other values that the insert returns have more than 1 MiB'
+  return new SqlError('TOO_LARGE', `${problem}: insert fewer rows at a time`)
 }

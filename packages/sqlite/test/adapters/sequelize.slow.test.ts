@@ -122,6 +122,26 @@ test('an upsert gives an instance the key of the row that it has updated', async
   await withoutHooks({ returning: false })
 })
 
+test('a bulk upsert whose keys exceed the size of a result names the remedy', async () => {
+  const { sequelize } = open(new Copy().db)
+  const Item = sequelize.define('item', {
+    id: { type: Sequelize.TEXT, primaryKey: true },
+    name: { type: Sequelize.STRING, unique: true },
+    price: Sequelize.INTEGER,
+  })
+  await sequelize.sync()
+  const items = Array.from({ length: 3000 }, (_, i) => ({ id: `${i}`.padEnd(200), name: `${i}` }))
+  const upsert = (rows: object[]) => Item.bulkCreate(rows, { updateOnDuplicate: ['price'] })
+  await expect(upsert(items)).rejects.toThrow(/TOO_LARGE.*insert fewer rows at a time/)
+  expect(await Item.count()).toBe(0)
+  await upsert(items.slice(0, 2000))
+  await upsert(items.slice(2000))
+  expect(await Item.count()).toBe(3000)
+  // The remedy for another write stays as it is.
+  const update = sequelize.query('UPDATE items SET price = 1 RETURNING id, id || id')
+  await expect(update).rejects.toThrow('return fewer columns')
+})
+
 test('an upsert corrects each column of a composite key', async () => {
   const { sequelize } = open(new Copy().db)
   const Seat = sequelize.define('seat', {
