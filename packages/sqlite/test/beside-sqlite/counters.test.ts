@@ -165,8 +165,20 @@ async function withNotes(definitions: readonly string[]): Promise<SimulatedCopy>
   return copy
 }
 
+const remarks =
+  'CREATE TABLE remarks (note REFERENCES notes ON DELETE CASCADE); INSERT INTO remarks VALUES (4)'
+const withRemarks = (...triggers: string[]) => [remarks, ...triggers].join('; ')
+
 test.each([
   [trigger('BEFORE INSERT ON notes', addLink), addNote],
+  [withRemarks(trigger('AFTER DELETE ON remarks', addLink)), 'DELETE FROM notes'],
+  [
+    withRemarks(
+      trigger('AFTER UPDATE ON notes', 'DELETE FROM remarks;'),
+      trigger('AFTER DELETE ON remarks', addLink),
+    ),
+    'UPDATE notes SET text = 1',
+  ],
   [trigger('AFTER UPDATE ON notes', addLink), 'UPDATE notes SET text = 1'],
   [trigger('AFTER DELETE ON notes', addLink), 'DELETE FROM notes'],
   [trigger('INSTEAD OF INSERT ON texts', addLink), 'INSERT INTO texts VALUES (1)'],
@@ -196,6 +208,37 @@ test.each([
   [
     [trigger('AFTER DELETE ON notes', addItem), trigger('AFTER INSERT ON items', addLink)],
     'DELETE FROM notes',
+    7,
+  ],
+  [
+    statementsOf(
+      withRemarks(
+        trigger('AFTER DELETE ON remarks', addItem),
+        trigger('AFTER INSERT ON items', addLink),
+      ),
+    ),
+    'DELETE FROM notes',
+    7,
+  ],
+  [
+    statementsOf(
+      withRemarks(
+        trigger('BEFORE INSERT ON notes', 'DELETE FROM remarks;'),
+        trigger('AFTER DELETE ON remarks', 'SELECT 1;'),
+        trigger('AFTER INSERT ON notes', addLink),
+      ),
+    ),
+    addNote,
+    5,
+  ],
+  [
+    statementsOf(
+      withRemarks(
+        trigger('AFTER UPDATE ON notes', `${addItem} DELETE FROM remarks;`),
+        trigger('AFTER DELETE ON remarks', addLink),
+      ),
+    ),
+    'UPDATE notes SET text = 1',
     7,
   ],
 ])('%s gets the rowid of its own statement', async (definitions, write, rowid) => {
