@@ -10,11 +10,13 @@ import type { PackedTable } from '../engine/values.ts'
 import { droppedTable } from '../sql/dropped-table.ts'
 import { kindOf, SqlError } from '../sql/errors.ts'
 import {
+  hasKnownSchema,
   isOn,
   type KeySetting,
   parseForeignKeys,
   parsePragma,
   readsForeignKeys,
+  withSingleEquals,
 } from '../sql/pragma.ts'
 import { firstWordOf, isTemporaryDefinition } from '../sql/sql-text.ts'
 import {
@@ -119,8 +121,8 @@ export class TransactionKeys {
     }
     // Answer this pragma locally: if recorded, it would conflict once foreign keys are turned off.
     if (readsForeignKeys(sql)) return [['foreign_keys'], [[Number(this.areEnforced)]], 0, 0]
-    const pragma = parsePragma(sql)
-    if (pragma?.name === 'defer_foreign_keys' && pragma.value !== null)
+    const pragma = parsePragma(withSingleEquals(sql))
+    if (pragma?.name === 'defer_foreign_keys' && pragma.value !== null && hasKnownSchema(pragma))
       this.#areDeferred = isOn(pragma.value)
     if (isTemporaryDefinition(sql)) this.#temporaryDefinitions.push(sql)
     const expected = this.#hasOwnOff ? 'off' : ofConnection

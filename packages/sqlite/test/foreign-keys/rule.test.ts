@@ -129,6 +129,13 @@ test.each(['ON UPDATE RESTRICT', ''])('after a rebuild, a pragma defers %j', asy
   expect(await owners()).toEqual(['Bob'])
 })
 
+test('after a rebuild, the pragma that defers keys may be written with ==', async () => {
+  const { batch, owners } = open('reserved', withAction(''))
+  const renumber = ['UPDATE notes SET owner = 7', 'UPDATE users SET id = 7 WHERE id = 2']
+  await batch(off, on, 'PRAGMA defer_foreign_keys == ON', ...renumber)
+  expect(await owners()).toEqual(['Bob'])
+})
+
 test.each([
   [family, [removeBob, addEve], 'needs a cascade'],
   [withAction(''), [removeBob], /foreign key/i],
