@@ -241,6 +241,8 @@ async function redeploy(service: Service, isPrevious: boolean): Promise<void> {
 
 export const realConditions: Record<string, Condition<RealService>> = {
   'the leader runs the previous release': {
+    // Once all members have run this release, none can return to the previous one.
+    create: (service) => service.start('a', { isPrevious: true }).then(() => service.start('bc')),
     begin: (service) => redeploy(service, true),
     end: (service) => redeploy(service, false),
     callers: 'b',
