@@ -1,7 +1,10 @@
 /** Recognises the statements of a dump. */
 import { tokensOf } from '../sql/sql-text.ts'
 
-const name = /(?:"[^"]*")+|(?:'[^']*')+|`[^`]*`|\[[^\]]*\]|[^\s"(]+/.source
+const quoted = /(?:"[^"]*")+|(?:'[^']*')+|(?:`[^`]*`)+|\[[^\]]*\]/.source
+/** A comment ends such a name. A space beyond ASCII does not. */
+const unquoted = /(?:(?!--|\/\*)[^ \t\n\f\r"(])+/.source
+const name = `${quoted}|${unquoted}`
 
 const statisticsPattern = /^(ANALYZE "?sqlite_\w+"?$|INSERT INTO "?sqlite_stat\d)/
 const otherDumpStatements = [
@@ -30,7 +33,8 @@ export function objectOf(kind: NamingKind, sql: string): string | null {
 function exactObjectOf(kind: NamingKind, sql: string): string | null {
   const written = namingPatterns[kind].exec(sql)?.[1]
   if (written === undefined) return null
-  const quote = /^["'`[]/.exec(written)?.[0]
+  if (written.startsWith('[')) return written.slice(1, -1)
+  const quote = /^["'`]/.exec(written)?.[0]
   return quote === undefined ? written : written.slice(1, -1).replaceAll(quote + quote, quote)
 }
 

@@ -254,6 +254,28 @@ test.each([
   expect((await rows('SELECT * FROM sqlite_sequence')).flat()).toEqual(['users', 9, 'Länder', 5])
 })
 
+test('a dump restores the counter of a table, however its name is written', async () => {
+  const { shell, rows } = await start()
+  const names = {
+    'a`b': '`a``b`',
+    'c[[d': '[c[[d]',
+    e: 'e/* comment */',
+    f: 'f-- comment\n',
+    'g\u00a0h': 'g\u00a0h',
+    'i"j': '"i""j"',
+    k: 'k',
+  }
+  const tables = Object.values(names).map(
+    (name) => `CREATE TABLE ${name}(id INTEGER PRIMARY KEY AUTOINCREMENT);`,
+  )
+  const stored = Object.keys(names)
+  const inserts = stored.map((name) => `INSERT INTO "${name.replace('"', '""')}" VALUES(1);`)
+  const counts = stored.map((name) => `INSERT INTO sqlite_sequence VALUES('${name}',5);`)
+  const script = dump([...tables, ...inserts, 'DELETE FROM sqlite_sequence;', ...counts].join('\n'))
+  expect(await shell(script)).toMatchObject({ status: 0, stderr: '' })
+  expect(await rows('SELECT * FROM sqlite_sequence')).toEqual(stored.map((name) => [name, 5]))
+})
+
 test.each([1, 15_000])(
   'an export of D1 with %i rows loads completely or not at all',
   async (count) => {
