@@ -32,7 +32,9 @@ function boostDocument(id: string, _term: string, fields?: { titles?: string[] }
   if (id.includes('/reference/types.')) return 0.2
   const isForUsers = /\/course\/|\/docs\/(?!internals)/.test(id)
   const isTop = fields?.titles?.length === 0
-  return (isForUsers ? 1 : 0.4) * (isTop ? 1.5 : 1)
+  // Their long tables contain the words of most questions.
+  const isGenerated = /\/reference\/(api|settings|errors|command-line)\./.test(id)
+  return (isForUsers ? 1 : 0.4) * (isTop ? 1.5 : 1) * (isGenerated ? 0.6 : 1)
 }
 
 /**
@@ -42,9 +44,19 @@ function boostDocument(id: string, _term: string, fields?: { titles?: string[] }
 function processTerm(term: string): string | null {
   const ignored = `a an the i my we you your it its this that there am is are was be been do does
     did can could should would will has have how what when where which who why of to in on at by for
-    from with as and or if`
+    from with as and or if s t must get me our own up many much happen happens`
   const word = term.toLowerCase()
   return ignored.split(/\s+/).includes(word) ? null : word
+}
+
+/** Tolerates typos only in long words. Otherwise "date" would find "data". */
+function fuzzy(term: string): number | false {
+  return term.length > 5 && 0.2
+}
+
+/** Completes a short word only at the end of the query, where the reader may still be typing. */
+function prefix(term: string, at: number, terms: string[]): boolean {
+  return term.length > 3 || at === terms.length - 1
 }
 
 export default defineConfig({
@@ -89,7 +101,7 @@ export default defineConfig({
       provider: 'local',
       options: {
         detailedView: true,
-        miniSearch: { searchOptions: { boostDocument, processTerm } },
+        miniSearch: { searchOptions: { boostDocument, processTerm, fuzzy, prefix } },
       },
     },
   },
