@@ -38,7 +38,8 @@ test('the first example reports its lock and its put', async () => {
     await import('./snippet.mjs')
     console.log(spans.map(({ name }) => name).join())`
   const { code = '' } = blocksOf(readText('docs/operations/monitoring.md'))[0] ?? {}
-  expect(await run(code, program)).toMatch(/^kontiki\.lock,.*kontiki\.store\.put/)
+  // On a busy host, the example also prints warnings.
+  expect(await run(code, program)).toMatch(/^kontiki\.lock,.*kontiki\.store\.put/m)
 })
 
 test('a job continues the trace of its own request', async () => {
