@@ -44,7 +44,7 @@ function boostDocument(id: string, _term: string, fields?: { titles?: string[] }
 function processTerm(term: string): string | null {
   const ignored = `a an the i my we you your it its this that there am is are was be been do does
     did can could should would will has have how what when where which who why of to in on at by for
-    from with as and or if s t must get me our own up many much happen happens`
+    from with as and or if s t must me our own up many much happen happens`
   const word = term.toLowerCase()
   return ignored.split(/\s+/).includes(word) ? null : word
 }

@@ -71,6 +71,7 @@ test.for([
   ['why is the number of servers odd', 'lecture.html#why-does-a-cluster'],
   ["why must a candidate's log be up to date to get a vote", 'lecture.html#l9-'],
   ['add a column with a migration', 'sqlite.html#change-the-schema'],
+  ['get', 'reference/'],
   ['read without quorum', 'troubleshooting.html#loss-of-quorum'],
 ])('a search for "%s" has its answer among five results', async ([query = '', answer = '']) => {
   const page = await open('')
