@@ -168,6 +168,8 @@ async function withNotes(definitions: readonly string[]): Promise<SimulatedCopy>
 const remarks =
   'CREATE TABLE remarks (note REFERENCES notes ON DELETE CASCADE); INSERT INTO remarks VALUES (4)'
 const withRemarks = (...triggers: string[]) => [remarks, ...triggers].join('; ')
+const tags = 'CREATE TABLE tags (name PRIMARY KEY) WITHOUT ROWID'
+const editNote = 'UPDATE notes SET text = 2;'
 
 test.each([
   [trigger('BEFORE INSERT ON notes', addLink), addNote],
@@ -180,6 +182,8 @@ test.each([
     'UPDATE notes SET text = 1',
   ],
   [trigger('AFTER UPDATE ON notes', addLink), 'UPDATE notes SET text = 1'],
+  [trigger('AFTER UPDATE ON notes', editNote + addLink), 'UPDATE notes SET text = 1'],
+  [`${tags}; ${trigger('AFTER INSERT ON tags', addLink)}`, 'REPLACE INTO tags VALUES (1)'],
   [trigger('AFTER DELETE ON notes', addLink), 'DELETE FROM notes'],
   [trigger('INSTEAD OF INSERT ON texts', addLink), 'INSERT INTO texts VALUES (1)'],
   ['CREATE VIEW last AS SELECT last_insert_rowid()', 'INSERT INTO counts SELECT * FROM last'],
@@ -239,6 +243,23 @@ test.each([
       ),
     ),
     'UPDATE notes SET text = 1',
+    7,
+  ],
+  [
+    [
+      trigger('AFTER UPDATE ON notes', editNote + addItem),
+      trigger('AFTER INSERT ON items', addLink),
+    ],
+    'UPDATE notes SET text = 1',
+    7,
+  ],
+  [
+    [
+      trigger('AFTER DELETE ON notes', editNote + editNote + addItem),
+      trigger('BEFORE UPDATE ON notes', 'SELECT 1;'),
+      `CREATE TRIGGER IF NOT EXISTS main.link /* why */ after insert ON ITEMS BEGIN ${addLink} END`,
+    ],
+    'DELETE FROM notes',
     7,
   ],
 ])('%s gets the rowid of its own statement', async (definitions, write, rowid) => {

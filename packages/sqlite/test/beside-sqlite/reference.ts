@@ -102,7 +102,8 @@ export class Reference {
     if (needsEarlierInsert(sql)) return true
     if (!isRowChange(sql) && !sql.startsWith('SELECT')) return false
     try {
-      return definitionNeedsEarlierInsert(sql, programsOf(this.driver, sql, params, new Map()))
+      const programs = programsOf(this.driver, sql, params, new Map())
+      return definitionNeedsEarlierInsert(sql, programs, this.driver)
     } catch {
       // The statement fails in the same way when it runs.
       return false
