@@ -26,7 +26,7 @@ const aboutProcessWarnings = `These mistakes do not stop a program. Each causes 
 standard error.`
 
 const aboutServerWarnings = `A server emits these as its event \`warning\`.
-[Monitoring](../operations/monitoring.md#warnings) shows how to log them.`
+[Monitoring](../operations/monitoring.md#logging-and-warnings) shows how to log them.`
 
 /** The classes that most programs meet come first. The others follow by name. */
 const first = ['KontikiError', 'StoreError', 'SqlError']

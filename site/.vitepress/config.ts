@@ -38,15 +38,18 @@ function boostDocument(id: string, _term: string, fields?: { titles?: string[] }
 }
 
 /**
- * Leaves out the words that only make a query a question, because they match most sections.
- * VitePress copies this function into the browser too.
+ * Leaves out the words that only make a query a question, because they match most sections, and
+ * cuts endings, so that "retried" finds "retries". VitePress copies this into the browser too.
  */
 function processTerm(term: string): string | null {
   const ignored = `a an the i my we you your it its this that there am is are was be been do does
     did can could should would will has have how what when where which who why of to in on at by for
-    from with as and or if s t must me our own up many much happen happens`
+    from with as and or if s t must me our own up many much happen happens not no so just only than
+    then they them their about into any some need needs gets use using mean means difference between
+    way ever still really doesn don isn`
   const word = term.toLowerCase()
-  return ignored.split(/\s+/).includes(word) ? null : word
+  if (ignored.split(/\s+/).includes(word)) return null
+  return word.replace(/(?<=...)(ies|ied|y|ing|ed|es|e|(?<![su])s)$/, '')
 }
 
 /** Tolerates typos only in long words. Otherwise "date" would find "data". */
@@ -58,6 +61,9 @@ function fuzzy(term: string): number | false {
 function prefix(term: string, at: number, terms: string[]): boolean {
   return term.length > 3 || at === terms.length - 1
 }
+
+/** A low `k` ranks a section with most words of a query above one that repeats a single word. */
+const bm25 = { k: 0.6, b: 0.7, d: 0.5 }
 
 export default defineConfig({
   title: 'Kontiki',
@@ -101,7 +107,10 @@ export default defineConfig({
       provider: 'local',
       options: {
         detailedView: true,
-        miniSearch: { searchOptions: { boostDocument, processTerm, fuzzy, prefix } },
+        miniSearch: {
+          options: { processTerm },
+          searchOptions: { boostDocument, fuzzy, prefix, bm25 },
+        },
       },
     },
   },

@@ -72,6 +72,8 @@ test.for([
   ["why must a candidate's log be up to date to get a vote", 'lecture.html#l9-'],
   ['add a column with a migration', 'sqlite.html#change-the-schema'],
   ['get', 'reference/'],
+  ['prevLogTerm', 'basics.html#the-fields-of-appendentries'],
+  ['shrinking', 'sqlite.html#shrink-a-database'],
   ['read without quorum', 'troubleshooting.html#loss-of-quorum'],
 ])('a search for "%s" has its answer among five results', async ([query = '', answer = '']) => {
   const page = await open('')
