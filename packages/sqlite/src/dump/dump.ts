@@ -57,12 +57,19 @@ export async function* loadLeadingDump(
   await reader.readAhead(inputPauseMs)
   const { finding, format, head, dump } = reader
   const isForLoader = format.isCertain || head.some(({ sql }) => needsLoader(sql))
+  if (format.isCertain && dump.body.at(-1)?.sql === 'ROLLBACK') throw failedDumpError()
   if (head[0]?.isFrame) yield* loadExport(target, reader)
   else if (finding === 'largeDump') await importDump(target, dump)
   else if (finding === 'smallDump' && isForLoader) await loadAsBatch(target, dump)
   else if (format.isCertain) yield* head
   else yield* runOrLoad(target, reader)
   yield* script
+}
+
+function failedDumpError(): SqlError {
+  const problem = 'the dump ends with ROLLBACK, so nothing was loaded'
+  const remedy = "sqlite3 ends a dump so if its file is damaged: try sqlite3's .recover"
+  return new SqlError('BAD_INPUT', `${problem}; ${remedy}`)
 }
 
 /** Loads an export of D1 at once if that is possible. Otherwise it yields the statements. */

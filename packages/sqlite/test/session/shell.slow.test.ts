@@ -190,6 +190,19 @@ test('a truncated dump is reported as such, wherever it ends', async () => {
   expect(await rows('PRAGMA table_info(books)')).toEqual([])
 })
 
+test('a dump of a damaged file fails, but a script may roll back', async () => {
+  const { shell, rows } = await start()
+  for (const body of ['', `${books};`]) {
+    const script = dump(body).replace('COMMIT;', 'ROLLBACK; -- due to errors')
+    expect(await shell(script)).toMatchObject(failure(/ends with ROLLBACK.*damaged/))
+  }
+  for (const script of [plainDump(`${books};`), dump(`${books}; SELECT 1;`)]) {
+    const trial = script.replace('COMMIT;', 'ROLLBACK;')
+    expect(await shell(trial)).toMatchObject({ status: 0, stderr: '' })
+  }
+  expect(await rows('PRAGMA table_info(books)')).toEqual([])
+})
+
 test('a script that only resembles a dump runs as written, and replaces nothing', async () => {
   const { shell, rows } = await start([`${writers}; INSERT INTO writers VALUES (1)`])
   expect(await shell(plainDump(`${books}; ${writers};`))).toMatchObject(failure(/already exists/))
