@@ -35,7 +35,9 @@ export const limits: Readonly<Record<string, Readonly<Record<string, string>>>> 
     firstQuotaBytes: 'from 8 GiB | {} |',
     transactionPartsMax: 'operations of a transaction | {} in all branches',
   },
-  'kontiki/src/store/machine/store-machine.ts': { messageBytesMax: '| an answer | {}.' },
+  'kontiki/src/store/machine/store-machine.ts': {
+    messageBytesMax: '| an answer over the network | {}.',
+  },
   'kontiki/src/store/machine/store-state.ts': { bytesPerLease: '| leases | each takes {} bytes' },
   'kontiki/src/store/machine/transactions.ts': { rangesMax: 'and {} ranges' },
   'kontiki/src/store/open-store/memory.ts': {
