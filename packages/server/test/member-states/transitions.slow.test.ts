@@ -1,4 +1,5 @@
 /** Calls that have begun while a member was current, and continue after a change. */
+import { memberOf, type RunningStore } from 'kontiki/internal/store/open-store/index.js'
 import { expect, onTestFinished, test } from 'vitest'
 import { waitFor } from '../../../../test/harness/waiting.ts'
 import { bytesOf, EtcdClient } from '../etcd/client.ts'
@@ -48,6 +49,9 @@ test("gRPC's health watch reports a removal", async () => {
   stream.send({})
   stream.end()
   expect(await stream.next()).toMatchObject({ status: 1 })
+  // Reading the release of a peer calls these too, but changes nothing for the watch.
+  const { catchUpListeners } = memberOf(cluster.member('c')) as RunningStore
+  for (const listener of catchUpListeners) listener()
   await removeC(cluster)
   expect(await stream.next()).toMatchObject({ status: 2 })
 })

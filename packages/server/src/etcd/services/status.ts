@@ -34,7 +34,12 @@ function healthMethods({ store }: EtcdBackend): Methods {
     },
     '/grpc.health.v1.Health/Watch': {
       serverStreaming: async (_, call) => {
-        const report = (): void => void call.write(response())
+        let sent: Uint8Array | null = null
+        const report = (): void => {
+          if (response() === sent) return
+          sent = response()
+          call.write(sent)
+        }
         report()
         store.catchUpListeners.add(report)
         if (!call.signal.aborted) await once(call.signal, 'abort')
