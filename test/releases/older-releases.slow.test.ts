@@ -6,9 +6,10 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { gunzipSync } from 'node:zlib'
 import { StoreProcesses } from '@kontiki/testing/internal/process/index.js'
-import { connectStore, openAdmin, openStore } from 'kontiki'
+import { connectStore, KontikiError, openAdmin, openStore } from 'kontiki'
 import { lastRelease, releaseVersion, whyReleaseIsTooOld } from 'kontiki/internal/base/versions.js'
-import { expect, onTestFinished, test } from 'vitest'
+import { ClientCore } from 'kontiki/internal/consensus/client/index.js'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import { Program, Workplace } from '../harness/running.ts'
 import { waitFor } from '../harness/waiting.ts'
 import { installRelease, lastRelease as recordedRelease } from './libraries.ts'
@@ -40,6 +41,39 @@ async function startOlderCluster(members: readonly string[], others: readonly st
   await processes.startAll(older)
   await store.put('key', 1)
   return { processes, servers, store, last, older }
+}
+
+/**
+ * Reopens a member in this process. Its first requests for a status fail once it has caught up, and
+ * so do all later ones with `keepsFailing`.
+ */
+async function upgradeWithLostStatus(
+  processes: StoreProcesses,
+  servers: string,
+  keepsFailing: boolean,
+) {
+  const id = await processes.leader()
+  await processes.stop(id, 'SIGKILL')
+  const { call } = ClientCore.prototype
+  const failures: (() => void)[] = []
+  let hasCaughtUp = false
+  const spy = vi.spyOn(ClientCore.prototype, 'call')
+  spy.mockImplementation(function (this: ClientCore, ...given) {
+    const [kind, , , done] = given
+    if (kind !== 'status' || (hasCaughtUp && !keepsFailing)) return call.apply(this, given)
+    const fail = () => done({ error: new KontikiError('TIMEOUT', 'notApplied', 'no answer') })
+    if (hasCaughtUp) fail()
+    else failures.push(fail)
+    return { cancel() {} }
+  })
+  onTestFinished(() => spy.mockRestore())
+  const upgraded = await openStore({ id, servers, dataDir: processes.dataDir(id) })
+  onTestFinished(() => upgraded.close())
+  upgraded.server.on('error', () => {})
+  await waitFor('it has caught up', () => upgraded.server.status().notCurrent === undefined)
+  hasCaughtUp = true
+  for (const fail of failures) fail()
+  return upgraded
 }
 
 test('the last release is the newest recorded one', () => {
@@ -81,6 +115,22 @@ test('ready() of an upgraded member rejects, so that a deploy does not go on', a
   const failure = new Promise((resolve) => upgraded.server.on('error', resolve))
   await expect(upgraded.ready({ timeoutMs: 120_000 })).rejects.toThrow(remedy)
   expect(await failure).toMatchObject({ code: 'OTHER_VERSION' })
+})
+
+test.each(['store', 'server'])('ready() of a %s waits for a lost status', async (kind) => {
+  const { processes, servers } = await startOlderCluster(['a', 'b', 'c'])
+  const upgraded = await upgradeWithLostStatus(processes, servers, false)
+  const waiting = kind === 'store' ? upgraded : upgraded.server
+  await expect(waiting.ready({ timeoutMs: 120_000 })).rejects.toThrow(remedy)
+})
+
+test('ready() resolves beside the last release, even if no status can be read', async () => {
+  const { processes, servers, last } = await startOlderCluster(['a', 'b', 'c'])
+  await Promise.all(['a', 'b', 'c'].map((id) => processes.stop(id)))
+  await processes.startAll(last)
+  const upgraded = await upgradeWithLostStatus(processes, servers, true)
+  await upgraded.ready({ timeoutMs: 120_000 })
+  expect(await upgraded.get('key')).toMatchObject({ value: 1 })
 })
 
 test('a new server does not become a voter of an older cluster', async () => {

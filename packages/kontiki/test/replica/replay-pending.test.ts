@@ -68,7 +68,6 @@ test.each(['TIMEOUT', 'ABORTED', 'CLOSED'])('the wait for the check ends with %s
     member,
     state: 'running',
     failure: null,
-    releases: { whyNotReady: null },
   }
   const clock = { now: () => 0 }
   const dialer = { later: (_: number, action: () => void) => steps.push(action) }

@@ -62,7 +62,7 @@ export class Host {
   readonly releases: PeerReleases
   /** The worker processes that share this server; null if no other process can use it. */
   workers: HostWorkers | null = null
-  /** Called soon after the member has become current, or has ceased to be. */
+  /** Called soon after the member has become current or ready, or has ceased to be. */
   readonly catchUpListeners: Set<() => void> = new Set()
   readonly #parts: HostParts
   readonly #forwarding: Forwarding
@@ -297,10 +297,12 @@ export class Host {
     return { features: { ...(this.workers?.limit?.(status) ?? status), ...this.#trials.status } }
   }
 
-  #problems(): Pick<ServerStatus, 'writesBlocked' | 'missingMembers'> {
+  #problems(): Pick<ServerStatus, 'writesBlocked' | 'missingMembers' | 'releaseDoubt'> {
     const writesBlocked = this.#writeSpace.problem
     const missingMembers = missingMembersOf(this.member, this.#parts.clock.now())
+    const releaseDoubt = this.releases.whyNotReady
     return {
+      ...(releaseDoubt !== null && { releaseDoubt }),
       ...(writesBlocked !== null && { writesBlocked }),
       ...(missingMembers.length > 0 && { missingMembers }),
     }

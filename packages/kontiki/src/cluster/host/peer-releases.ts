@@ -4,13 +4,13 @@
  *
  * An older peer is refused until it restarts. If such a peer leads, the older members have the
  * majority: this server then stops, and leaves them working. An unanswered request refuses nothing,
- * so that it costs no availability, and is repeated.
+ * so that it costs no availability, and is repeated. Only `ready` waits for a few such repetitions.
  */
 import { KontikiError } from '../../base/errors.ts'
 import { hostAndPort } from '../../base/server-address.ts'
 import { whyReleaseIsTooOld } from '../../base/versions.ts'
 import type { Objection, ServerIdentity } from '../../consensus/ports/index.ts'
-import { leaderIdOf, type ServerId } from '../../consensus/raft/index.ts'
+import { hasQuorum, leaderIdOf, type ServerId } from '../../consensus/raft/index.ts'
 import type { ServerStatus } from '../../consensus/replica/index.ts'
 import type { ClusterMember, ReleaseCheck } from '../member/index.ts'
 import type { AskStatus } from './comparison.ts'
@@ -19,6 +19,7 @@ interface CheckingHost {
   readonly member: ClusterMember
   readonly statusOf: AskStatus
   readonly state: 'new' | 'running' | 'closing' | 'closed'
+  readonly catchUpListeners: ReadonlySet<() => void>
   fail(error: Error): void
 }
 
@@ -26,9 +27,13 @@ interface CheckingHost {
 interface PeerProcess {
   readonly identity: ServerIdentity
   readonly reportedAddress: string
-  release: 'awaited' | 'unanswered' | 'accepted' | { readonly problem: string }
+  release: 'unknown' | 'accepted' | { readonly problem: string }
+  unansweredRequests: number
   isAsking: boolean
 }
+
+/** After so many, `ready` does without the peer's release: its status may never be readable. */
+const unansweredRequestsMax = 3
 
 export class PeerReleases implements ReleaseCheck {
   readonly #host: CheckingHost
@@ -42,7 +47,13 @@ export class PeerReleases implements ReleaseCheck {
 
   identified(identity: ServerIdentity, reportedAddress: string): void {
     if (this.#processOf(identity) !== null) return
-    const peer: PeerProcess = { identity, reportedAddress, release: 'awaited', isAsking: false }
+    const peer: PeerProcess = {
+      identity,
+      reportedAddress,
+      release: 'unknown',
+      unansweredRequests: 0,
+      isAsking: false,
+    }
     this.#processes.set(identity.serverId, peer)
     this.#ask(peer)
   }
@@ -56,21 +67,26 @@ export class PeerReleases implements ReleaseCheck {
   }
 
   isAwaited(id: ServerId): boolean {
-    return this.#processes.get(id)?.release === 'awaited'
+    const peer = this.#processes.get(id)
+    return peer?.release === 'unknown' && peer.unansweredRequests === 0
   }
 
   /** Returns why `ready` must wait: a deploy must not go on while this server may still stop. */
   get whyNotReady(): string | null {
-    const { id, replica, copy } = this.#host.member
+    const { id, replica } = this.#host.member
     const leaderId = replica && leaderIdOf(replica.state)
-    if (leaderId !== null && this.isAwaited(leaderId)) {
-      return `server ${id} has not read the release of its leader yet`
+    const leader = leaderId === null ? undefined : this.#processes.get(leaderId)
+    if (leader !== undefined) return this.#doubtAbout(leader)
+
+    // This server may lead itself. Older members replace it unless the others have the majority.
+    const trusted = new Set([id])
+    let firstDoubt: string | null = null
+    for (const [peerId, peer] of this.#processes) {
+      const doubt = this.#doubtAbout(peer)
+      if (doubt === null) trusted.add(peerId)
+      firstDoubt ??= doubt
     }
-    if (leaderId !== null && copy === 'current') return null
-    for (const { release } of this.#processes.values()) {
-      if (typeof release === 'object') return release.problem
-    }
-    return null
+    return replica !== null && hasQuorum(replica.state.configuration, trusted) ? null : firstDoubt
   }
 
   /** Repeats unanswered requests, and forgets the peers that have left. Call it regularly. */
@@ -79,8 +95,14 @@ export class PeerReleases implements ReleaseCheck {
     for (const [id, peer] of this.#processes) {
       if (typeof peer.release === 'object') continue
       if (member.transport.connectedAs(id) === null) this.#processes.delete(id)
-      else if (peer.release === 'unanswered') this.#ask(peer)
+      else if (peer.release === 'unknown') this.#ask(peer)
     }
+  }
+
+  #doubtAbout({ identity, release, unansweredRequests }: PeerProcess): string | null {
+    if (typeof release === 'object') return release.problem
+    if (release === 'accepted' || unansweredRequests >= unansweredRequestsMax) return null
+    return `server ${this.#host.member.id} has not read the release of ${identity.serverId} yet`
   }
 
   #processOf({ serverId, incarnation, boot }: ServerIdentity): PeerProcess | null {
@@ -107,10 +129,15 @@ export class PeerReleases implements ReleaseCheck {
     const id = peer.identity.serverId
     peer.isAsking = false
     if (this.#processes.get(id) !== peer || this.#host.state !== 'running') return
-    if (status === null) {
-      if (peer.release === 'awaited') peer.release = 'unanswered'
-      return
-    }
+    const reasonBefore = this.whyNotReady
+    if (status === null) peer.unansweredRequests++
+    else this.#judge(peer, status)
+    if (this.whyNotReady === reasonBefore) return
+    for (const listener of this.#host.catchUpListeners) listener()
+  }
+
+  #judge(peer: PeerProcess, status: ServerStatus): void {
+    const id = peer.identity.serverId
     const problem = whyReleaseIsTooOld(`member ${id}`, status.versions.release)
     const isNews = typeof peer.release !== 'object'
     peer.release = problem === null ? 'accepted' : { problem }

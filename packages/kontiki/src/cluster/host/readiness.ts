@@ -21,7 +21,6 @@ interface ReadyHost {
   readonly client: ClientCore
   readonly discovery: Discovery | null
   readonly member: ClusterMember
-  readonly releases: { readonly whyNotReady: string | null }
   readonly state: 'new' | 'running' | 'closing' | 'closed'
   readonly failure: Error | null
 }
@@ -48,7 +47,8 @@ export function whyNotReady(status: ServerStatus): string | null {
   const isRefused = part === 'joining' || Boolean(cluster?.refusals.length)
   const isOutside = (part === 'removed' || (isRefused && !hasLeader)) && !cluster?.repairs?.pending
   const lacksSpace = disk === 'full' || status.snapshotFailure !== undefined
-  return whyReplayIsPending(status) ?? (isOutside || lacksSpace ? null : notCurrent)
+  const whyItMayStop = whyReplayIsPending(status) ?? status.releaseDoubt
+  return whyItMayStop ?? (isOutside || lacksSpace ? null : notCurrent)
 }
 
 /**
@@ -66,7 +66,7 @@ export function whenReady(
   const deadline = clock.now() + timeoutMs
   let isCancelled = false
   const afterCatchUp = (then: () => void): void => {
-    const problem = host.releases.whyNotReady ?? whyNotReady(member.status())
+    const problem = whyNotReady(member.status())
     const fail = (code: 'SERVER_FAILED' | 'CLOSED' | 'TIMEOUT' | 'ABORTED', text: string): void =>
       done({ error: new KontikiError(code, 'notApplied', text) })
     if (host.failure !== null)

@@ -101,6 +101,8 @@ export interface ServerStatus {
   readonly checksReplay?: boolean
   /** @internal True on a leader while the voters' results differ, and none has a majority. */
   readonly resultsDiffer?: boolean
+  /** @internal Why this server may yet stop, because its peers may run too old a release. */
+  readonly releaseDoubt?: string
   /** The other members that do not answer this server. Absent if there are none. */
   readonly missingMembers?: readonly ServerId[]
   /**
