@@ -8,9 +8,9 @@
  */
 import { KontikiError } from '../../base/errors.ts'
 import { hostAndPort } from '../../base/server-address.ts'
-import { whyReleaseIsTooOld } from '../../base/versions.ts'
+import { releaseVersion, whyReleaseIsTooOld } from '../../base/versions.ts'
 import type { Objection, ServerIdentity } from '../../consensus/ports/index.ts'
-import { hasQuorum, leaderIdOf, type ServerId } from '../../consensus/raft/index.ts'
+import { hasQuorum, leaderIdOf, type ServerId, votersOf } from '../../consensus/raft/index.ts'
 import type { ServerStatus } from '../../consensus/replica/index.ts'
 import type { ClusterMember, ReleaseCheck } from '../member/index.ts'
 import type { AskStatus } from './comparison.ts'
@@ -27,7 +27,7 @@ interface CheckingHost {
 interface PeerProcess {
   readonly identity: ServerIdentity
   readonly reportedAddress: string
-  release: 'unknown' | 'accepted' | { readonly problem: string }
+  release: 'unknown' | 'same' | 'compatible' | { readonly problem: string }
   unansweredRequests: number
   isAsking: boolean
 }
@@ -76,17 +76,19 @@ export class PeerReleases implements ReleaseCheck {
     const { id, replica } = this.#host.member
     const leaderId = replica && leaderIdOf(replica.state)
     const leader = leaderId === null ? undefined : this.#processes.get(leaderId)
-    if (leader !== undefined) return this.#doubtAbout(leader)
+    const leaderDoubt = leader === undefined ? null : this.#doubtAbout(leader)
+    if (leaderDoubt !== null) return leaderDoubt
 
-    // This server may lead itself. Older members replace it unless the others have the majority.
-    const trusted = new Set([id])
-    let firstDoubt: string | null = null
+    // Members of the last release may elect an older voter, whereas those of this one refuse it.
+    const refusers = new Set([id])
+    const voters = replica === null ? [] : votersOf(replica.state.configuration)
+    let doubt: string | null = null
     for (const [peerId, peer] of this.#processes) {
-      const doubt = this.#doubtAbout(peer)
-      if (doubt === null) trusted.add(peerId)
-      firstDoubt ??= doubt
+      if (peer.release === 'same') refusers.add(peerId)
+      // A server that is being added does not know the voters yet.
+      if (voters.length === 0 || voters.includes(peerId)) doubt ??= this.#doubtAbout(peer)
     }
-    return replica !== null && hasQuorum(replica.state.configuration, trusted) ? null : firstDoubt
+    return replica !== null && hasQuorum(replica.state.configuration, refusers) ? null : doubt
   }
 
   /** Repeats unanswered requests, and forgets the peers that have left. Call it regularly. */
@@ -101,7 +103,7 @@ export class PeerReleases implements ReleaseCheck {
 
   #doubtAbout({ identity, release, unansweredRequests }: PeerProcess): string | null {
     if (typeof release === 'object') return release.problem
-    if (release === 'accepted' || unansweredRequests >= unansweredRequestsMax) return null
+    if (release !== 'unknown' || unansweredRequests >= unansweredRequestsMax) return null
     return `server ${this.#host.member.id} has not read the release of ${identity.serverId} yet`
   }
 
@@ -138,10 +140,14 @@ export class PeerReleases implements ReleaseCheck {
 
   #judge(peer: PeerProcess, status: ServerStatus): void {
     const id = peer.identity.serverId
-    const problem = whyReleaseIsTooOld(`member ${id}`, status.versions.release)
+    const { release } = status.versions
+    const problem = whyReleaseIsTooOld(`member ${id}`, release)
+    if (problem === null) {
+      peer.release = release === releaseVersion ? 'same' : 'compatible'
+      return
+    }
     const isNews = typeof peer.release !== 'object'
-    peer.release = problem === null ? 'accepted' : { problem }
-    if (problem === null) return
+    peer.release = { problem }
     const { member } = this.#host
     // A deposed leader may not have noticed the later term yet.
     const leads =
