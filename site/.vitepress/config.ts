@@ -39,7 +39,8 @@ function boostDocument(id: string, _term: string, fields?: { titles?: string[] }
 
 /**
  * Leaves out the words that only make a query a question, because they match most sections, and
- * cuts endings, so that "retried" finds "retries". VitePress copies this into the browser too.
+ * cuts endings, so that "retried" finds "retries", and "committed" finds "commit". Many readers say
+ * "node" for a member. VitePress copies this function into the browser too.
  */
 function processTerm(term: string): string | null {
   const ignored = `a an the i my we you your it its this that there am is are was be been do does
@@ -49,7 +50,9 @@ function processTerm(term: string): string | null {
     way ever still really doesn don isn`
   const word = term.toLowerCase()
   if (ignored.split(/\s+/).includes(word)) return null
-  return word.replace(/(?<=...)(ies|ied|y|ing|ed|es|e|(?<![su])s)$/, '')
+  if (/^nodes?$/.test(word)) return 'member'
+  const stem = word.replace(/(?<=...)(ies|ied|y|ing|ed|es|e|(?<![su])s)$/, '')
+  return stem.replace(/(?<=..)([bgmnpt])\1$/, '$1')
 }
 
 /** Tolerates typos only in long words. Otherwise "date" would find "data". */
@@ -64,6 +67,9 @@ function prefix(term: string, at: number, terms: string[]): boolean {
 
 /** A low `k` ranks a section with most words of a query above one that repeats a single word. */
 const bm25 = { k: 0.6, b: 0.7, d: 0.5 }
+
+/** With a higher weight, one common word in a heading would outrank an answer in the text. */
+const boost = { title: 3, text: 2, titles: 1 }
 
 export default defineConfig({
   title: 'Kontiki',
@@ -109,7 +115,7 @@ export default defineConfig({
         detailedView: true,
         miniSearch: {
           options: { processTerm },
-          searchOptions: { boostDocument, fuzzy, prefix, bm25 },
+          searchOptions: { boost, boostDocument, fuzzy, prefix, bm25 },
         },
       },
     },

@@ -75,6 +75,8 @@ test.for([
   ['prevLogTerm', 'basics.html#the-fields-of-appendentries'],
   ['shrinking', 'sqlite.html#shrink-a-database'],
   ['read without quorum', 'troubleshooting.html#loss-of-quorum'],
+  ['committed vs applied', 'lecture.html#what-is-the-difference-between-commitindex'],
+  ['add node', 'membership.html#add-replace-and-remove-members'],
 ])('a search for "%s" has its answer among five results', async ([query = '', answer = '']) => {
   const page = await open('')
   await page.click('#local-search button')
