@@ -2,6 +2,7 @@
 import { execFileSync, execSync, spawnSync } from 'node:child_process'
 import {
   existsSync,
+  mkdirSync,
   mkdtempSync,
   readdirSync,
   realpathSync,
@@ -133,6 +134,9 @@ export function wine(project: string): Runtime {
   const options = { env: { ...process.env, ...env }, stdio: 'ignore' } as const
   // This ends only the programs of this prefix, before its folder is removed.
   process.prependListener('exit', () => spawnSync('wineserver', ['-k'], options))
+  // By default, Wine's server ends with its last program, and one that starts just then fails.
+  mkdirSync(env.WINEPREFIX)
+  execFileSync('wineserver', ['--persistent=600'], options)
   execFileSync('wine', ['winecfg', '-v', 'win10'], options)
   // Under Wine, Node cannot write to a pipe of Linux.
   const script = ': >output; wine "$0" "$@" >output 2>&1 & tail -n +1 -f --pid $! output; wait $!'

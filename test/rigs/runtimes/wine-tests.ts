@@ -19,4 +19,5 @@ const { child, ended } = new Program([...command, ...vitest, ...process.argv.sli
   hasGroup: true,
 })
 child.stdout?.pipe(process.stdout)
+child.stderr?.pipe(process.stderr)
 process.exitCode = (await ended).status ?? 1
