@@ -2,8 +2,12 @@
  * Holds back the writes that have the async context of a transaction's callback, but are made on
  * the database or the ORM. No rollback would undo such a write, so it runs only after the commit.
  * It never joins the transaction: a shared queue gives that context to other requests' writes too.
+ *
+ * A callback that awaits such a write would wait for ever. It runs no statements meanwhile, so the
+ * write is refused once its transaction has been idle for the write's timeout. A busy transaction
+ * may take any time, or hooks that are not awaited would lose their writes in large batches.
  */
-import type { CallClock } from 'kontiki/internal/api/calls/index.js'
+import { type Deadline, onAbort } from 'kontiki/internal/api/calls/index.js'
 import { runningCallback } from 'kontiki/internal/api/runtime/index.js'
 import { refusal, type SqlError } from '../sql/errors.ts'
 
@@ -21,8 +25,8 @@ interface WaitingWrite {
   settle(hasCommitted: boolean | Promise<boolean>): void
 }
 
-/** A callback that awaits such a write keeps the write lock this long before it gets the error. */
-const waitMaxMs = 1000
+/** Even a write without a timeout is refused after this time, or its callback could never end. */
+const idleMsMax = 60_000
 
 const hasEnded = (): boolean => false
 
@@ -34,13 +38,17 @@ let runningCount = 0
 function outerWriteError(): SqlError {
   const advice =
     "no rollback would undo it; run it on the callback's transaction (tx, trx or manager, or the " +
-    'option transaction of Sequelize), or after the transaction. If a shared queue or limiter ' +
-    'has started it for another request, wrap each of its tasks in AsyncResource.bind'
+    'option transaction of Sequelize), or after the transaction. If the callback does not await ' +
+    'the write, the transaction has failed, or has paused too long: raise timeoutMs and holdMs. ' +
+    'If a shared queue or limiter has started it for another request, wrap each of its tasks in ' +
+    'AsyncResource.bind'
   return refusal('a write outside the transaction whose callback makes it', advice)
 }
 
 export class OuterWrites {
   readonly #waiting = new Set<WaitingWrite>()
+  /** When each transaction has last finished a statement while writes were waiting, by owner. */
+  readonly #lastStatementAt = new WeakMap<object, number>()
 
   /**
    * Runs a transaction's callback. `isOpen` must be false once the callback has begun a commit or
@@ -86,21 +94,43 @@ export class OuterWrites {
     return this.#openRun !== undefined
   }
 
-  /** Resolves when the caller's transactions have committed. Rejects if they do not do so soon. */
-  async awaitCommit(clock: CallClock, timeoutMs: number = Infinity): Promise<void> {
+  /** Records that the caller's transaction has finished a statement. */
+  noteStatement(nowMs: number): void {
+    const run = this.#waiting.size > 0 ? this.#openRun : undefined
+    if (run !== undefined) this.#lastStatementAt.set(run.owner, nowMs)
+  }
+
+  /** Resolves when the caller's transactions have committed. Rejects if one fails or stays idle. */
+  async awaitCommit(deadline: Deadline): Promise<void> {
     for (let run = this.#openRun; run !== undefined; run = this.#openRun) {
-      const { owner } = run
-      const hasCommitted = await new Promise<boolean>((resolve) => {
-        const settle: WaitingWrite['settle'] = (outcome) => {
-          cancelTimer()
-          this.#waiting.delete(write)
-          resolve(outcome)
-        }
-        const write = { owner, settle }
-        const cancelTimer = clock.after(Math.min(waitMaxMs, timeoutMs / 2), () => settle(false))
-        this.#waiting.add(write)
-      })
+      const hasCommitted = await this.#awaitEnd(run.owner, deadline)
+      if (deadline.signal?.aborted) throw deadline.error('the write was aborted')
       if (!hasCommitted) throw outerWriteError()
+    }
+  }
+
+  /** Resolves with whether the transaction has committed. */
+  async #awaitEnd(owner: object, { clock, timeoutMs, signal }: Deadline): Promise<boolean> {
+    const idleMs = Math.min(timeoutMs, idleMsMax)
+    let settle: WaitingWrite['settle'] = () => {}
+    const ended = new Promise<boolean>((resolve) => {
+      settle = resolve
+    })
+    const refuseIfIdle = (): void => {
+      const leftMs = (this.#lastStatementAt.get(owner) ?? -Infinity) + idleMs - clock.now()
+      if (leftMs > 0) cancelTimer = clock.after(leftMs, refuseIfIdle)
+      else settle(false)
+    }
+    let cancelTimer = clock.after(idleMs, refuseIfIdle)
+    const stopListening = onAbort(signal, () => settle(false))
+    const write = { owner, settle }
+    this.#waiting.add(write)
+    try {
+      return await ended
+    } finally {
+      cancelTimer()
+      stopListening()
+      this.#waiting.delete(write)
     }
   }
 

@@ -54,6 +54,21 @@ describe.each(withCallbacks)('with %s', (_, openSubject) => {
     expect(await balancesOf(db)).toEqual([101, 130])
   })
 
+  test('a write that is not awaited outlasts a pause, and a busy transaction of any length', async () => {
+    const { db, clock } = openCopy()
+    const orm = await openSubject(libraries, db, {})
+    const writes: Promise<unknown>[] = []
+    await orm.transaction(async (tx) => {
+      for (let item = 0; item < 20; item++) {
+        await tx.all(addSql(2, 1))
+        writes.push(orm.all(addSql(1, 1)).then(() => 'stored', textOf))
+        await clock.sleep(item === 0 ? 3000 : 1500)
+      }
+    })
+    expect(await Promise.all(writes)).toEqual(Array(20).fill('stored'))
+    expect(await balancesOf(db)).toEqual([120, 120])
+  })
+
   test('a refusal that the callback catches does not fail the transaction', async () => {
     const db = open()
     const orm = await openSubject(libraries, db, {})
@@ -100,6 +115,45 @@ test('a write is refused if the commit fails, so that a retry does not repeat it
   await db.transaction(callback, { holdMs: 1 })
   expect(await Promise.all(writes)).toEqual([expect.stringContaining('is refused'), 'stored'])
   expect(await balancesOf(db)).toEqual([111, 101])
+})
+
+test.each([
+  [300, 300],
+  [Infinity, 60_000],
+])('an awaited write with the timeout %d is refused after %d ms', async (timeoutMs, waitMs) => {
+  const { db, clock } = openCopy()
+  const waitedMs = await db.transaction(async (tx) => {
+    await tx.run(addSql(2, 30))
+    const began = clock.now()
+    await expect(db.run(addSql(1, 1), [], { timeoutMs })).rejects.toThrow('a write outside')
+    return clock.now() - began
+  })
+  expect(waitedMs).toBeCloseTo(waitMs, -2)
+})
+
+test('the statements of other requests do not prolong the wait of an awaited write', async () => {
+  const { db, clock } = openCopy()
+  const inAnotherRequest = AsyncResource.bind(() => db.transaction((tx) => tx.run(addSql(2, 1))))
+  await db.transaction(
+    async () => {
+      const write = db.run(addSql(1, 1), [], { timeoutMs: 3000 }).catch(textOf)
+      for (let second = 0; second < 4; second++) await clock.sleep(1000).then(inAnotherRequest)
+      expect(await Promise.race([write, 'still waiting'])).toContain('a write outside')
+    },
+    { holdMs: 1 },
+  )
+})
+
+test('a signal ends the wait for the commit, and the write is not applied', async () => {
+  const db = open()
+  const controller = new AbortController()
+  await db.transaction(async (tx) => {
+    const write = db.run(addSql(1, 1), [], { signal: controller.signal }).catch((error) => error)
+    await tx.run(addSql(2, 30))
+    controller.abort()
+    expect(await write).toMatchObject({ code: 'ABORTED', outcome: 'notApplied' })
+  })
+  expect(await balancesOf(db)).toEqual([100, 130])
 })
 
 test('a callback of Knex that returns no promise lasts until it ends its transaction', async () => {
