@@ -2,12 +2,12 @@
 // Directus still needs Redis, to announce changes of the schema and of permissions, and to run
 // each scheduled flow once.
 //
-// 1. Import the file that DB_FILENAME names, and copy cluster.mjs. Keep DB_FILENAME and
-//    DB_CLIENT=sqlite3.
+// 1. Import the file that DB_FILENAME names, and copy cluster.mjs. In a new project, first create
+//    that file with `directus bootstrap`. Keep DB_FILENAME and DB_CLIENT=sqlite3.
 // 2. Give all instances the same SECRET, a storage location that they share, and these settings:
 //      REDIS=redis://redis.internal:6379
 //      SYNCHRONIZATION_STORE=redis
-// 3. Run this program instead of `directus bootstrap` and `directus start`.
+// 3. From then on, run this program instead of `directus bootstrap` and `directus start`.
 //
 // Directus's other commands do not use this program, so they cannot reach the database.
 import knex from 'knex'
