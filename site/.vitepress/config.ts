@@ -51,7 +51,7 @@ function processTerm(term: string): string | null {
   const word = term.toLowerCase()
   if (ignored.split(/\s+/).includes(word)) return null
   if (/^nodes?$/.test(word)) return 'member'
-  const stem = word.replace(/(?<=...)(ies|ied|y|ing|ed|es|e|(?<![su])s)$/, '')
+  const stem = word.replace(/(?<=...)(ies|ied|y|ings?|ed|es|e|(?<![su])s)$/, '')
   return stem.replace(/(?<=..)([bgmnpt])\1$/, '$1')
 }
 
