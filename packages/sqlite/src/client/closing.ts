@@ -1,13 +1,15 @@
-/** Gives up a closing client's write lock and its places in the queue, before their leases end. */
+/** Ends what a closing client waits for, and gives up its write lock before the lease ends. */
 import { KontikiError } from 'kontiki'
 import { leaseMs } from '../write-lock/protocol/timing.ts'
+import { type Database, outerWritesOf } from './database.ts'
 import { holdWrites } from './lock-link.ts'
 import { ask, type Route, startDeadline } from './route.ts'
 
 const timeoutMs = leaseMs / 4
 
 /** Must be called just before the route's client closes. Returns null if it has no ticket. */
-export function leaveLockQueue(route: Route): Promise<void> | null {
+export function prepareClose(db: Database, route: Route): Promise<void> | null {
+  outerWritesOf(db).close()
   // The holder leaves last, so that the lock does not pass to another ticket of this client.
   const tickets = [...(route.openTickets ?? [])].reverse()
   if (tickets.length === 0) return null

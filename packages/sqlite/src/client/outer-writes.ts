@@ -5,8 +5,9 @@
  *
  * A callback that awaits such a write would wait for ever. It runs no statements meanwhile, so the
  * write is refused once its transaction has been idle for the write's timeout. A busy transaction
- * may take any time, or hooks that are not awaited would lose their writes in large batches.
+ * may take much longer, or hooks that are not awaited would lose their writes in large batches.
  */
+import { KontikiError, type OperationSettings } from 'kontiki'
 import { type Deadline, onAbort } from 'kontiki/internal/api/calls/index.js'
 import { runningCallback } from 'kontiki/internal/api/runtime/index.js'
 import { refusal, type SqlError } from '../sql/errors.ts'
@@ -21,16 +22,20 @@ interface CallbackRun {
 }
 
 interface WaitingWrite {
-  readonly owner: object
+  readonly run: CallbackRun
   settle(hasCommitted: boolean | Promise<boolean>): void
 }
 
-/** Even a write without a timeout is refused after this time, or its callback could never end. */
-const idleMsMax = 60_000
+/** The longest wait. A write may have no timeout, or a timer may keep its transaction busy. */
+const waitMsMax = 300_000
 
 const hasEnded = (): boolean => false
 
 const currentRun = () => runningCallback.getStore() as CallbackRun | undefined
+
+function isWithin(inner: CallbackRun | undefined, run: CallbackRun): boolean {
+  return inner !== undefined && (inner === run || isWithin(inner.outer, run))
+}
 
 /** Counts the callbacks of all databases. */
 let runningCount = 0
@@ -49,6 +54,18 @@ export class OuterWrites {
   readonly #waiting = new Set<WaitingWrite>()
   /** When each transaction has last finished a statement while writes were waiting, by owner. */
   readonly #lastStatementAt = new WeakMap<object, number>()
+  readonly #startDeadline: (settings: OperationSettings) => Deadline
+  #isClosed = false
+
+  constructor(startDeadline: (settings: OperationSettings) => Deadline) {
+    this.#startDeadline = startDeadline
+  }
+
+  /** Rejects the writes that wait. Call it when the database closes. */
+  close(): void {
+    this.#isClosed = true
+    for (const write of this.#waiting) write.settle(false)
+  }
 
   /**
    * Runs a transaction's callback. `isOpen` must be false once the callback has begun a commit or
@@ -66,7 +83,8 @@ export class OuterWrites {
     try {
       return await runningCallback.run(run, callback)
     } catch (error) {
-      void this.followEnd(owner, 'rollback')
+      // If this callback is nested, its transaction can still commit the work of the others.
+      for (const write of this.#waiting) if (isWithin(write.run, run)) write.settle(false)
       throw error
     } finally {
       run.isOpen = hasEnded
@@ -82,7 +100,7 @@ export class OuterWrites {
     ending?: Promise<void>,
   ): Promise<void> | undefined {
     for (const write of this.#waiting) {
-      if (write.owner !== owner) continue
+      if (write.run.owner !== owner) continue
       const committed = how === 'commit' ? ending?.then(() => true) : undefined
       write.settle(committed?.catch(() => false) ?? false)
     }
@@ -101,29 +119,32 @@ export class OuterWrites {
   }
 
   /** Resolves when the caller's transactions have committed. Rejects if one fails or stays idle. */
-  async awaitCommit(deadline: Deadline): Promise<void> {
+  async awaitCommit(settings: OperationSettings): Promise<void> {
+    const deadline = this.#startDeadline(settings)
     for (let run = this.#openRun; run !== undefined; run = this.#openRun) {
-      const hasCommitted = await this.#awaitEnd(run.owner, deadline)
+      const hasCommitted = !this.#isClosed && (await this.#awaitEnd(run, deadline))
+      if (this.#isClosed) throw new KontikiError('CLOSED', 'notApplied', 'the database is closed')
       if (deadline.signal?.aborted) throw deadline.error('the write was aborted')
       if (!hasCommitted) throw outerWriteError()
     }
   }
 
   /** Resolves with whether the transaction has committed. */
-  async #awaitEnd(owner: object, { clock, timeoutMs, signal }: Deadline): Promise<boolean> {
-    const idleMs = Math.min(timeoutMs, idleMsMax)
+  async #awaitEnd(run: CallbackRun, { clock, timeoutMs, signal }: Deadline): Promise<boolean> {
+    const beganAt = clock.now()
     let settle: WaitingWrite['settle'] = () => {}
     const ended = new Promise<boolean>((resolve) => {
       settle = resolve
     })
     const refuseIfIdle = (): void => {
-      const leftMs = (this.#lastStatementAt.get(owner) ?? -Infinity) + idleMs - clock.now()
+      const idleSince = Math.max(beganAt, this.#lastStatementAt.get(run.owner) ?? beganAt)
+      const leftMs = Math.min(idleSince + timeoutMs, beganAt + waitMsMax) - clock.now()
       if (leftMs > 0) cancelTimer = clock.after(leftMs, refuseIfIdle)
       else settle(false)
     }
-    let cancelTimer = clock.after(idleMs, refuseIfIdle)
+    let cancelTimer = clock.after(Math.min(timeoutMs, waitMsMax), refuseIfIdle)
     const stopListening = onAbort(signal, () => settle(false))
-    const write = { owner, settle }
+    const write = { run, settle }
     this.#waiting.add(write)
     try {
       return await ended

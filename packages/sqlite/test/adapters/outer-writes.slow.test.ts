@@ -1,9 +1,11 @@
 /** Writes on the outer ORM object during a transaction's callback, and read-only transactions. */
 import { AsyncResource } from 'node:async_hooks'
 import { EventEmitter, once } from 'node:events'
+import { openStore } from 'kontiki'
 import { beforeAll, describe, expect, test } from 'vitest'
-import type { InteractiveTransaction } from '../../src/index.ts'
+import { defineDatabase, type InteractiveTransaction, openDatabase } from '../../src/index.ts'
 import { addSql, balancesOf, open, openCopy, unchanged } from '../client/unawaited.ts'
+import { newFolder } from '../copy.ts'
 import { loadLibraries, type Untyped } from '../orm-libraries.ts'
 import { allSubjects } from './subjects.ts'
 
@@ -69,6 +71,26 @@ describe.each(withCallbacks)('with %s', (_, openSubject) => {
     expect(await balancesOf(db)).toEqual([120, 120])
   })
 
+  test.each([
+    ['commit', 'stored', [400, 100]],
+    ['rollback', 'a write outside', unchanged],
+  ])('hundreds of waiting writes delay no read, and follow a %s', async (end, result, balances) => {
+    const db = open()
+    const orm = await openSubject(libraries, db, {})
+    const writes: Promise<unknown>[] = []
+    const ended = orm.transaction(async (tx) => {
+      await tx.all(addSql(2, 0))
+      for (let item = 0; item < 300; item++) {
+        writes.push(orm.all(addSql(1, 1)).then(() => 'stored', textOf))
+        await orm.all('SELECT * FROM accounts')
+      }
+      if (end === 'rollback') throw new Error('rollback')
+    })
+    expect(await ended.then(() => 'commit', textOf)).toContain(end)
+    expect(await Promise.all(writes)).toEqual(Array(300).fill(expect.stringContaining(result)))
+    expect(await balancesOf(db)).toEqual(balances)
+  })
+
   test('a refusal that the callback catches does not fail the transaction', async () => {
     const db = open()
     const orm = await openSubject(libraries, db, {})
@@ -119,7 +141,7 @@ test('a write is refused if the commit fails, so that a retry does not repeat it
 
 test.each([
   [300, 300],
-  [Infinity, 60_000],
+  [Infinity, 300_000],
 ])('an awaited write with the timeout %d is refused after %d ms', async (timeoutMs, waitMs) => {
   const { db, clock } = openCopy()
   const waitedMs = await db.transaction(async (tx) => {
@@ -142,6 +164,87 @@ test('the statements of other requests do not prolong the wait of an awaited wri
     },
     { holdMs: 1 },
   )
+})
+
+test('an awaited write is refused after five minutes, even beside statements', async () => {
+  const { db, clock } = openCopy()
+  await db.transaction(async (tx) => {
+    const write = db.run(addSql(1, 1)).catch(textOf)
+    for (let second = 0; second <= 300; second++) {
+      await tx.get('SELECT 1')
+      await clock.sleep(1000)
+    }
+    expect(await Promise.race([write, 'still waiting'])).toContain('a write outside')
+  })
+})
+
+test.each([
+  [
+    'openDatabase',
+    async () => {
+      const db = await openDatabase({ dataDir: newFolder(), timeoutMs: Infinity })
+      return { db, close: () => db.close() }
+    },
+  ],
+  [
+    'openStore',
+    async () => {
+      const machines = { db: defineDatabase() }
+      const store = await openStore({ dataDir: newFolder(), timeoutMs: Infinity, machines })
+      return { db: store.machines.db, close: () => store.close() }
+    },
+  ],
+])('closing the result of %s ends the wait for the commit', async (_, openReal) => {
+  const { db, close } = await openReal()
+  const events = new EventEmitter()
+  const closed = once(events, 'waiting').then(close)
+  const failed = db.transaction(async () => {
+    const write = db.run('CREATE TABLE t (a)')
+    setImmediate(() => events.emit('waiting'))
+    await write
+  })
+  await expect(failed).rejects.toMatchObject({ code: 'CLOSED', outcome: 'notApplied' })
+  await closed
+})
+
+test("the writes of Knex's builder wait for the commit, unless they name the transaction", async () => {
+  const db = open()
+  const { orm } = allSubjects.Knex(libraries, db)
+  const writes: Promise<unknown>[] = []
+  await orm.transaction(async (trx: Untyped) => {
+    await orm('accounts').transacting(trx).where({ id: 2 }).increment('balance', 30)
+    for (let id = 3; id < 303; id++) {
+      writes.push(orm('accounts').where({ id: 1 }).increment('balance').then())
+      writes.push(orm('accounts').insert({ id }).then())
+      writes.push(orm('accounts').where({ id }).del().then())
+    }
+    expect(await orm('accounts').pluck('balance')).toEqual(unchanged)
+  })
+  await Promise.all(writes)
+  expect(await balancesOf(db)).toEqual([400, 130])
+})
+
+test('a nested callback that fails loses only its own waiting writes', async () => {
+  const db = open()
+  const { orm } = allSubjects.Knex(libraries, db)
+  const writes: Promise<unknown>[] = []
+  const add = (amount: number) =>
+    writes.push(db.run(addSql(1, amount)).then(() => 'stored', textOf))
+  await orm.transaction(async (trx: Untyped) => {
+    add(1)
+    const nested = trx.transaction(async (inner: Untyped) => {
+      add(10)
+      await inner.transaction(async (innermost: Untyped) => {
+        add(100)
+        await innermost.raw(addSql(2, 30))
+      })
+      throw new Error('declined')
+    })
+    await expect(nested).rejects.toThrow('declined')
+  })
+  const refused = expect.stringContaining('a write outside')
+  expect(await Promise.all(writes)).toEqual(['stored', refused, refused])
+  expect(await balancesOf(db)).toEqual([101, 100])
 })
 
 test('a signal ends the wait for the commit, and the write is not applied', async () => {

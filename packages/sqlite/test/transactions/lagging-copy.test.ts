@@ -1,7 +1,7 @@
 /** The holder of the write lock does not wait for its member's copy of the database. */
 import { KontikiError } from 'kontiki'
 import { beforeEach, expect, test, vi } from 'vitest'
-import { leaveLockQueue } from '../../src/client/closing.ts'
+import { prepareClose } from '../../src/client/closing.ts'
 import { Database } from '../../src/client/database.ts'
 import { HelperPool } from '../../src/member/helper-pool.ts'
 import { requireDriver, SimulatedCopy, untilTestEnds } from './simulated.ts'
@@ -149,13 +149,13 @@ test('a closing client passes the lock on, but only after its commit in flight',
   const route = { ...leader.route, propose, openTickets: new Set<string>() }
   const db = new Database(route, [])
   await db.transaction(() => {})
-  expect(leaveLockQueue(route)).toBeNull()
+  expect(prepareClose(db, route)).toBeNull()
   const tx = await db.begin()
   await tx.run(insert, ['last'])
   const own = Promise.allSettled([tx.commit(), db.transaction((one) => one.get(all))])
   await clock.sleep(10)
   const next = leader.db.transaction((one) => one.get(all))
-  expect(await clock.timeOf(Promise.all([leaveLockQueue(route), next]))).toBe(100)
+  expect(await clock.timeOf(Promise.all([prepareClose(db, route), next]))).toBe(100)
   expect(await next).toEqual({ texts: 'new,last' })
   expect(await own).toMatchObject([{ status: 'fulfilled' }, { reason: { code: 'CLOSED' } }])
 })

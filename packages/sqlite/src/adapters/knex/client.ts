@@ -17,6 +17,7 @@ import {
   trackSavepoint,
 } from './savepoints.ts'
 import { withCodeInMessage, withSingleQuotedPattern } from './sqlite3.ts'
+import { delayOuterWrite, type KnexBuilder, type KnexRunner } from './waiting-writes.ts'
 
 /** The part of Knex's configuration that connects it to a database. */
 export interface KnexConfig {
@@ -76,6 +77,7 @@ interface KnexClient {
   acquireConnection(): Promise<Connection>
   releaseConnection(connection: Connection): Promise<void>
   transaction(callback: KnexCallback, ...rest: unknown[]): KnexTransaction
+  runner(builder: KnexBuilder): KnexRunner
   queryCompiler(...all: unknown[]): KnexCompiler
   processResponse(query: KnexQuery, runner: unknown): unknown
 }
@@ -149,6 +151,12 @@ function extendClient(
       const transaction = withCommitErrors(begun)
       if (isNested) trackSavepoint(transaction, this, hasCallback)
       return withModes(transaction, readCommitted ? queryLimits : null)
+    }
+
+    override runner(builder: KnexBuilder): KnexRunner {
+      const runner = super.runner(builder)
+      if (!('transacting' in this)) delayOuterWrite(runner, builder, session.outerWrites)
+      return runner
     }
 
     override queryCompiler(...all: unknown[]): KnexCompiler {

@@ -1,0 +1,36 @@
+/**
+ * Makes a write on Knex's outer object wait for the callback's commit before it takes a connection.
+ * Otherwise many such writes would fill the pool. The callback's reads would then wait for them,
+ * and a write that got its connection after a rollback would be stored.
+ */
+import type { OuterWrites } from '../../client/outer-writes.ts'
+import { beginsAsChange } from '../../sql/sql-text.ts'
+
+/** Knex's query builder, raw query or schema builder. */
+export interface KnexBuilder {
+  readonly _method?: string
+  /** The connection that the program has chosen, if any. */
+  readonly _connection?: unknown
+  /** The text of a raw query. */
+  readonly sql?: unknown
+}
+
+export interface KnexRunner {
+  /** Takes a connection from the pool, and runs the builder's statements on it. */
+  ensureConnection(...all: unknown[]): Promise<unknown>
+}
+
+export function delayOuterWrite(
+  runner: KnexRunner,
+  builder: KnexBuilder,
+  outerWrites: OuterWrites,
+): void {
+  if (!outerWrites.isInCallback || builder._connection || !changesRows(builder)) return
+  const run = runner.ensureConnection.bind(runner)
+  runner.ensureConnection = (...all) => outerWrites.awaitCommit({}).then(() => run(...all))
+}
+
+/** Other writes, such as changes of the schema, are rare, and wait with their connection. */
+function changesRows({ _method = '', sql }: KnexBuilder): boolean {
+  return typeof sql === 'string' ? beginsAsChange(sql) : /^(insert|update|del)$/.test(_method)
+}
