@@ -56,7 +56,7 @@ describe.each(withCallbacks)('with %s', (_, openSubject) => {
     expect(await balancesOf(db)).toEqual([101, 130])
   })
 
-  test('a write that is not awaited outlasts a pause, and a busy transaction of any length', async () => {
+  test('a write that is not awaited outlasts a pause, and a busy transaction', async () => {
     const { db, clock } = openCopy()
     const orm = await openSubject(libraries, db, {})
     const writes: Promise<unknown>[] = []
@@ -207,7 +207,7 @@ test.each([
   await closed
 })
 
-test("the writes of Knex's builder wait for the commit, unless they name the transaction", async () => {
+test("Knex's builder waits for the commit, unless it names the transaction", async () => {
   const db = open()
   const { orm } = allSubjects.Knex(libraries, db)
   const writes: Promise<unknown>[] = []

@@ -17,7 +17,7 @@ import {
   trackSavepoint,
 } from './savepoints.ts'
 import { withCodeInMessage, withSingleQuotedPattern } from './sqlite3.ts'
-import { delayOuterWrite, type KnexBuilder, type KnexRunner } from './waiting-writes.ts'
+import { type KnexRunner, withWaitingWrite } from './waiting-writes.ts'
 
 /** The part of Knex's configuration that connects it to a database. */
 export interface KnexConfig {
@@ -77,7 +77,7 @@ interface KnexClient {
   acquireConnection(): Promise<Connection>
   releaseConnection(connection: Connection): Promise<void>
   transaction(callback: KnexCallback, ...rest: unknown[]): KnexTransaction
-  runner(builder: KnexBuilder): KnexRunner
+  runner(builder: object): KnexRunner
   queryCompiler(...all: unknown[]): KnexCompiler
   processResponse(query: KnexQuery, runner: unknown): unknown
 }
@@ -153,10 +153,8 @@ function extendClient(
       return withModes(transaction, readCommitted ? queryLimits : null)
     }
 
-    override runner(builder: KnexBuilder): KnexRunner {
-      const runner = super.runner(builder)
-      if (!('transacting' in this)) delayOuterWrite(runner, builder, session.outerWrites)
-      return runner
+    override runner(builder: object): KnexRunner {
+      return withWaitingWrite(super.runner(builder), session.outerWrites)
     }
 
     override queryCompiler(...all: unknown[]): KnexCompiler {
@@ -173,16 +171,18 @@ function extendClient(
     }
 
     _query(connection: Connection, query: KnexQuery): Promise<KnexQuery> {
-      // Detect the migrator's own statements: it runs them on a client copy without these hooks.
-      const { wrapIdentifier, postProcessResponse } = this.config
-      const hasNoHooks = wrapIdentifier === null && postProcessResponse === null
-      const isOfMigrator = hasNoHooks && !(#isOriginal in this)
+      const isOfMigrator = hasNoHooks(this) && !(#isOriginal in this)
       const limits = isOfMigrator ? migratorTimeout : undefined
       return runQuery(connection, query, savepointsOf(this), nativeValues, limits)
     }
   }
   // Programs such as Directus recognize their dialect by the name of this class.
   return Object.defineProperty(KontikiClient, 'name', { value: Sqlite3Client.name })
+}
+
+/** The migrator runs its own statements on a copy of the client that lacks these hooks. */
+function hasNoHooks({ config }: KnexClient): boolean {
+  return config.wrapIdentifier === null && config.postProcessResponse === null
 }
 
 async function runQuery(

@@ -7,7 +7,7 @@ import type { OuterWrites } from '../../client/outer-writes.ts'
 import { beginsAsChange } from '../../sql/sql-text.ts'
 
 /** Knex's query builder, raw query or schema builder. */
-export interface KnexBuilder {
+interface KnexBuilder {
   readonly _method?: string
   /** The connection that the program has chosen, if any. */
   readonly _connection?: unknown
@@ -16,18 +16,19 @@ export interface KnexBuilder {
 }
 
 export interface KnexRunner {
+  readonly client: object
+  readonly builder: KnexBuilder
   /** Takes a connection from the pool, and runs the builder's statements on it. */
   ensureConnection(...all: unknown[]): Promise<unknown>
 }
 
-export function delayOuterWrite(
-  runner: KnexRunner,
-  builder: KnexBuilder,
-  outerWrites: OuterWrites,
-): void {
-  if (!outerWrites.isInCallback || builder._connection || !changesRows(builder)) return
+export function withWaitingWrite(runner: KnexRunner, outerWrites: OuterWrites): KnexRunner {
+  const { client, builder } = runner
+  const isOuter = !('transacting' in client) && !builder._connection
+  if (!isOuter || !outerWrites.isInCallback || !changesRows(builder)) return runner
   const run = runner.ensureConnection.bind(runner)
   runner.ensureConnection = (...all) => outerWrites.awaitCommit({}).then(() => run(...all))
+  return runner
 }
 
 /** Other writes, such as changes of the schema, are rare, and wait with their connection. */
