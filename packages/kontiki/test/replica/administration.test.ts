@@ -269,6 +269,28 @@ describe('a transfer', () => {
     expect(answerOf(noVoter)).toMatchObject({ code: 'notVoter', isTransient: false })
   })
 
+  test('to any voter may be requested again while too few voters are connected', () => {
+    const world = new ReplicaWorld()
+    const [leader] = elected(world)
+    world.run(100)
+    const { role, now } = leader.replica.state
+    const peers = role.kind === 'leader' ? [...role.peers.values()] : []
+    for (const { contact } of peers) contact.disconnectedAt = now
+    expect(answerOf(ask(world, leader, { kind: 'transfer', to: null }))).toMatchObject({
+      message: 'too few other voters are connected to the leader',
+      isTransient: true,
+    })
+    world.run(100)
+    const again = ask(world, leader, { kind: 'transfer', to: null })
+    expect(answerOf(again)).toMatchObject({ kind: 'transferred' })
+  })
+
+  test('by the only voter is refused for good', () => {
+    const world = new ReplicaWorld({ ids: ['a'] })
+    const asked = ask(world, world.elect(), { kind: 'transfer', to: null })
+    expect(answerOf(asked)).toMatchObject({ code: 'notVoter', isTransient: false })
+  })
+
   test('to a server whose disk is full is refused for good, with its name', () => {
     const world = new ReplicaWorld()
     const [leader, full] = elected(world)

@@ -319,11 +319,19 @@ export class Administration {
       replyWith(caller, { kind: 'transferred', leaderId: answer.leaderId, term: answer.term })
     } else if (answer.refusal === 'notLeader') {
       fail([caller], this.#refusals.notLeader())
+    } else if (answer.refusal === 'notVoter' && to === null && this.#hasOtherVoters) {
+      // The leader soon hears from them again, or else steps down.
+      refuse(caller, answer.refusal, 'too few other voters are connected to the leader', true)
     } else {
       const isTransient = answer.refusal !== 'notVoter' && answer.refusal !== 'diskFull'
       refuse(caller, answer.refusal, transferRefusalText(answer, to), isTransient)
     }
     return true
+  }
+
+  get #hasOtherVoters(): boolean {
+    const { id, configuration } = this.#parts.server.state
+    return configuration.voters.some((voter) => voter !== id)
   }
 }
 
