@@ -291,7 +291,8 @@ export function isRead(text: string): boolean {
   return parse(text.replace(/\?(?:, ?\?)+/g, '?'), 'query', true).isRead
 }
 
-function mainVerbOf(sql: string): string {
+/** Returns the first word of a statement, or else the verb that follows its WITH clause. */
+export function mainVerbOf(sql: string): string {
   const first = firstWordOf(sql)
   if (first !== 'with') return first
   const scanner = new Scanner(sql)

@@ -224,6 +224,30 @@ test("Knex's builder waits for the commit, unless it names the transaction", asy
   expect(await balancesOf(db)).toEqual([400, 130])
 })
 
+test.each([
+  ['a raw UPDATE', (orm: Untyped) => orm.raw(addSql(1, 1))],
+  ['a raw WITH', (orm: Untyped) => orm.raw(`WITH one AS (SELECT 1) ${addSql(1, 1)}`)],
+  ['a truncate', (orm: Untyped) => orm('accounts').truncate()],
+])("%s is not stored after a rollback, however many wait for Knex's pool", async (_, write) => {
+  const db = open()
+  const { orm } = allSubjects.Knex(libraries, db)
+  const writes: Promise<unknown>[] = []
+  const failed = orm.transaction(async (trx: Untyped) => {
+    for (let item = 0; item < 300; item++) writes.push(write(orm).then(() => 'stored', textOf))
+    await trx.raw(addSql(2, 30))
+    throw new Error('declined')
+  })
+  await expect(failed).rejects.toThrow('declined')
+  expect(await Promise.all(writes)).toEqual(Array(300).fill(expect.stringContaining('is refused')))
+  expect(await balancesOf(db)).toEqual(unchanged)
+})
+
+test("a query that begins with WITH does not wait for the commit of Knex's callback", async () => {
+  const { orm } = allSubjects.Knex(libraries, open())
+  const sql = "WITH words AS (SELECT replace('delete', 'delete', 'update') a) SELECT * FROM words"
+  expect(await orm.transaction(() => orm.raw(sql).then())).toEqual([{ a: 'update' }])
+})
+
 test('a nested callback that fails loses only its own waiting writes', async () => {
   const db = open()
   const { orm } = allSubjects.Knex(libraries, db)

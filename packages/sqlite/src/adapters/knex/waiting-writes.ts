@@ -4,7 +4,7 @@
  * and a write that got its connection after a rollback would be stored.
  */
 import type { OuterWrites } from '../../client/outer-writes.ts'
-import { beginsAsChange } from '../../sql/sql-text.ts'
+import { mainVerbOf } from '../../sql/sql-text.ts'
 
 /** Knex's query builder, raw query or schema builder. */
 interface KnexBuilder {
@@ -33,5 +33,6 @@ export function withWaitingWrite(runner: KnexRunner, outerWrites: OuterWrites): 
 
 /** Other writes, such as changes of the schema, are rare, and wait with their connection. */
 function changesRows({ _method = '', sql }: KnexBuilder): boolean {
-  return typeof sql === 'string' ? beginsAsChange(sql) : /^(insert|update|del)$/.test(_method)
+  const verb = typeof sql === 'string' ? mainVerbOf(sql) : _method
+  return /^(insert|replace|update|del|delete|truncate)$/.test(verb)
 }
