@@ -84,7 +84,8 @@ export class OuterWrites {
       return await runningCallback.run(run, callback)
     } catch (error) {
       // If this callback is nested, its transaction can still commit the work of the others.
-      for (const write of this.#waiting) if (isWithin(write.run, run)) write.settle(false)
+      for (const write of this.#waiting)
+        if (write.run.owner === owner && isWithin(write.run, run)) write.settle(false)
       throw error
     } finally {
       run.isOpen = hasEnded
