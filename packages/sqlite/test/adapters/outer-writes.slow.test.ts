@@ -1,6 +1,7 @@
 /** Writes on the outer ORM object during a transaction's callback, and read-only transactions. */
 import { AsyncResource } from 'node:async_hooks'
 import { EventEmitter, once } from 'node:events'
+import { setImmediate as nextTurn } from 'node:timers/promises'
 import { openStore } from 'kontiki'
 import { beforeAll, describe, expect, test } from 'vitest'
 import { defineDatabase, type InteractiveTransaction, openDatabase } from '../../src/index.ts'
@@ -240,6 +241,82 @@ test.each([
   await expect(failed).rejects.toThrow('declined')
   expect(await Promise.all(writes)).toEqual(Array(300).fill(expect.stringContaining('is refused')))
   expect(await balancesOf(db)).toEqual(unchanged)
+})
+
+test("a write on Knex's outer object just before a failure is refused", async () => {
+  const db = open()
+  const { orm } = allSubjects.Knex(libraries, db)
+  let write: Promise<unknown> | undefined
+  const failed = orm.transaction(async (trx: Untyped) => {
+    await trx.raw(addSql(2, 30))
+    write = orm.raw(addSql(1, 1)).then(() => 'stored', textOf)
+    throw new Error('declined')
+  })
+  await expect(failed).rejects.toThrow('declined')
+  expect(await write).toContain('a write outside')
+})
+
+test('a waiting write of Knex stores the values that it had when it began', async () => {
+  const db = open()
+  const { orm } = allSubjects.Knex(libraries, db)
+  const writes: Promise<unknown>[] = []
+  const row = { id: 3, balance: 0 }
+  await orm.transaction(async (trx: Untyped) => {
+    for (; row.id <= 5; row.id++) {
+      row.balance += 1
+      writes.push(orm('accounts').insert(row).then())
+      await trx.raw(addSql(2, 1))
+    }
+  })
+  await Promise.all(writes)
+  expect(await balancesOf(db)).toEqual([100, 103, 1, 2, 3])
+})
+
+test('a waiting write of Knex precedes the writes that follow its transaction', async () => {
+  const db = open()
+  const { orm } = allSubjects.Knex(libraries, db)
+  let write: Promise<unknown> | undefined
+  await orm.transaction(async (trx: Untyped) => {
+    write = orm('accounts').where({ id: 1 }).update({ balance: 1 }).then()
+    await trx.raw(addSql(2, 30))
+  })
+  await db.run('UPDATE accounts SET balance = 2 WHERE id = 1')
+  await write
+  expect(await balancesOf(db)).toEqual([2, 130])
+})
+
+test("Knex's destroy() waits for the writes that have waited for a commit", async () => {
+  const { orm } = allSubjects.Knex(libraries, open())
+  let storedCount = 0
+  await orm.transaction(async (trx: Untyped) => {
+    for (let item = 0; item < 300; item++) orm.raw(addSql(1, 1)).then(() => storedCount++)
+    await trx.raw(addSql(2, 30))
+  })
+  await orm.destroy()
+  await nextTurn()
+  expect(storedCount).toBe(300)
+})
+
+test('a callback that fails keeps the writes of a separate transaction that it began', async () => {
+  const db = open()
+  const { orm } = allSubjects.Knex(libraries, db)
+  const events = new EventEmitter()
+  let write: Promise<unknown> | undefined
+  let second: Promise<unknown> | undefined
+  const failed = orm.transaction(async (trx: Untyped) => {
+    await trx.raw(addSql(2, 30))
+    second = orm.transaction(async (own: Untyped) => {
+      write = db.run(addSql(1, 1)).then(() => 'stored', textOf)
+      setImmediate(() => events.emit('waiting'))
+      await own.raw(addSql(2, 5))
+    })
+    await once(events, 'waiting')
+    throw new Error('declined')
+  })
+  await expect(failed).rejects.toThrow('declined')
+  await second
+  expect(await write).toBe('stored')
+  expect(await balancesOf(db)).toEqual([101, 105])
 })
 
 test("a query that begins with WITH does not wait for the commit of Knex's callback", async () => {

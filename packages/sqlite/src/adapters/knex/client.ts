@@ -7,7 +7,7 @@ import type { Database } from '../../client/database.ts'
 import { counters, withGetters } from '../../client/recorded-statement.ts'
 import type { Table } from '../../engine/values.ts'
 import { type AdapterSettings, adapterSettings, bind, rowObjects } from '../../session/binding.ts'
-import { checkDatabase, migratorTimeout, openSession } from '../../session/session.ts'
+import { checkDatabase, migratorTimeout, openSession, type Session } from '../../session/session.ts'
 import type { Savepoints } from '../undone-writes.ts'
 import { Connection, lockMark, rolledBackError } from './connection.ts'
 import {
@@ -17,7 +17,7 @@ import {
   trackSavepoint,
 } from './savepoints.ts'
 import { withCodeInMessage, withSingleQuotedPattern } from './sqlite3.ts'
-import { type KnexRunner, withWaitingWrite } from './waiting-writes.ts'
+import { type KnexRunner, WaitingWrites } from './waiting-writes.ts'
 
 /** The part of Knex's configuration that connects it to a database. */
 export interface KnexConfig {
@@ -78,6 +78,7 @@ interface KnexClient {
   releaseConnection(connection: Connection): Promise<void>
   transaction(callback: KnexCallback, ...rest: unknown[]): KnexTransaction
   runner(builder: object): KnexRunner
+  destroy(): Promise<void>
   queryCompiler(...all: unknown[]): KnexCompiler
   processResponse(query: KnexQuery, runner: unknown): unknown
 }
@@ -118,30 +119,9 @@ function extendClient(
   const { nativeValues = false, readCommitted = false, ...ofTransactions } = settings
   const queryLimits = { timeoutMs: settings.timeoutMs, signal: settings.signal }
   const session = openSession(db, ofTransactions)
-  class KontikiClient extends Sqlite3Client {
+  class KontikiClient extends withConnections(Sqlite3Client, session) {
     /** Marks the original client: Knex's copies of a client lack private fields. */
     readonly #isOriginal = true
-
-    _driver(): object {
-      return {}
-    }
-
-    async acquireRawConnection(): Promise<Connection> {
-      return new Connection(session)
-    }
-
-    async destroyRawConnection(connection: Connection): Promise<void> {
-      await connection.control('rollback')
-    }
-
-    override async acquireConnection(): Promise<Connection> {
-      return Object.assign(await super.acquireConnection(), { session: session.acquire() })
-    }
-
-    override releaseConnection(connection: Connection): Promise<void> {
-      connection.session.foreignKeys.release()
-      return super.releaseConnection(connection)
-    }
 
     override transaction(callback: KnexCallback, ...rest: unknown[]): KnexTransaction {
       const [isNested, hasCallback] = [Boolean(rest[1]), !isResolver(callback)]
@@ -151,10 +131,6 @@ function extendClient(
       const transaction = withCommitErrors(begun)
       if (isNested) trackSavepoint(transaction, this, hasCallback)
       return withModes(transaction, readCommitted ? queryLimits : null)
-    }
-
-    override runner(builder: object): KnexRunner {
-      return withWaitingWrite(super.runner(builder), session.outerWrites)
     }
 
     override queryCompiler(...all: unknown[]): KnexCompiler {
@@ -178,6 +154,43 @@ function extendClient(
   }
   // Programs such as Directus recognize their dialect by the name of this class.
   return Object.defineProperty(KontikiClient, 'name', { value: Sqlite3Client.name })
+}
+
+/** Returns a subclass whose connections use `session`. */
+function withConnections(Client: new () => KnexClient, session: Session): new () => KnexClient {
+  const waitingWrites = new WaitingWrites(session)
+  return class extends Client {
+    _driver(): object {
+      return {}
+    }
+
+    async acquireRawConnection(): Promise<Connection> {
+      return new Connection(session)
+    }
+
+    async destroyRawConnection(connection: Connection): Promise<void> {
+      await connection.control('rollback')
+    }
+
+    override async acquireConnection(): Promise<Connection> {
+      return Object.assign(await super.acquireConnection(), { session: session.acquire() })
+    }
+
+    override releaseConnection(connection: Connection): Promise<void> {
+      connection.session.foreignKeys.release()
+      return super.releaseConnection(connection)
+    }
+
+    override runner(builder: object): KnexRunner {
+      return waitingWrites.withOwnConnection(super.runner(builder))
+    }
+
+    override async destroy(callback?: () => void): Promise<void> {
+      await super.destroy()
+      await waitingWrites.awaitAll()
+      if (typeof callback === 'function') callback()
+    }
+  }
 }
 
 /** The migrator runs its own statements on a copy of the client that lacks these hooks. */

@@ -1,10 +1,15 @@
 /**
- * Makes a write on Knex's outer object wait for the callback's commit before it takes a connection.
- * Otherwise many such writes would fill the pool. The callback's reads would then wait for them,
- * and a write that got its connection after a rollback would be stored.
+ * Gives a connection outside the pool to each write on Knex's outer object that must wait for the
+ * callback's commit. Otherwise many such writes would fill the pool. The callback's reads would
+ * then wait for them, and a write that got its connection after a rollback would be stored.
+ *
+ * The write cannot wait without a connection, because Knex compiles it only once it has one. It
+ * would store what the callback has changed in its values meanwhile.
  */
-import type { OuterWrites } from '../../client/outer-writes.ts'
+import { randomUUID } from 'node:crypto'
+import type { Session } from '../../session/session.ts'
 import { mainVerbOf } from '../../sql/sql-text.ts'
+import { Connection } from './connection.ts'
 
 /** Knex's query builder, raw query or schema builder. */
 interface KnexBuilder {
@@ -18,20 +23,46 @@ interface KnexBuilder {
 export interface KnexRunner {
   readonly client: object
   readonly builder: KnexBuilder
-  /** Takes a connection from the pool, and runs the builder's statements on it. */
+  connection?: Connection
+  /** Runs the builder's statements on `connection`, or else on a connection from the pool. */
   ensureConnection(...all: unknown[]): Promise<unknown>
 }
 
-export function withWaitingWrite(runner: KnexRunner, outerWrites: OuterWrites): KnexRunner {
-  const { client, builder } = runner
-  const isOuter = !('transacting' in client) && !builder._connection
-  if (!isOuter || !outerWrites.isInCallback || !changesRows(builder)) return runner
-  const run = runner.ensureConnection.bind(runner)
-  runner.ensureConnection = (...all) => outerWrites.awaitCommit({}).then(() => run(...all))
-  return runner
+export class WaitingWrites {
+  readonly #session: Session
+  readonly #unfinished = new Set<Promise<unknown>>()
+
+  constructor(session: Session) {
+    this.#session = session
+  }
+
+  /** Makes the runner bypass the pool if it has such a write. Returns the runner. */
+  withOwnConnection(runner: KnexRunner): KnexRunner {
+    const { client, builder } = runner
+    const isOuter = !('transacting' in client) && !builder._connection
+    if (!isOuter || !this.#session.outerWrites.isInCallback || !changesRows(builder)) return runner
+    const run = runner.ensureConnection.bind(runner)
+    runner.ensureConnection = (...all) => {
+      const session = this.#session.acquire()
+      // Knex's events identify a connection by this property.
+      runner.connection = Object.assign(new Connection(session), { __knexUid: randomUUID() })
+      const write = run(...all).finally(() => {
+        session.foreignKeys.release()
+        this.#unfinished.delete(write)
+      })
+      this.#unfinished.add(write)
+      return write
+    }
+    return runner
+  }
+
+  /** Resolves when the writes that have begun are stored or refused. */
+  async awaitAll(): Promise<void> {
+    await Promise.allSettled(this.#unfinished)
+  }
 }
 
-/** Other writes, such as changes of the schema, are rare, and wait with their connection. */
+/** Other writes, such as changes of the schema, are rare, and use the pool. */
 function changesRows({ _method = '', sql }: KnexBuilder): boolean {
   const verb = typeof sql === 'string' ? mainVerbOf(sql) : _method
   return /^(insert|replace|update|del|delete|truncate)$/.test(verb)
