@@ -113,7 +113,7 @@ export class Session<Keys extends OrmKeys | StreamKeys = OrmKeys> {
     if (isPlain) return this.#db.table(sql, params, settings)
     const { hasOwnOff } = keys
     try {
-      return await this.#inTransaction((tx) => tx.table(sql, params), settings)
+      return await this.#inTransaction([{ sql }], (tx) => tx.table(sql, params), settings)
     } catch (error) {
       if (kindOf(error) !== 'brokenKey') throw error
       if (await repair?.()) return noResult
@@ -138,7 +138,7 @@ export class Session<Keys extends OrmKeys | StreamKeys = OrmKeys> {
   tables(batch: readonly BatchStatement[], settings?: OperationSettings): Promise<Table[]> {
     this.foreignKeys.noteUse()
     if (this.#expectsKeys(batch)) return this.#db.tables(batch, settings)
-    return this.#inTransaction((tx) => tx.tables(batch), settings)
+    return this.#inTransaction(batch, (tx) => tx.tables(batch), settings)
   }
 
   /** Like `tables`, but pauses within a long batch. The caller must not change its values. */
@@ -160,7 +160,7 @@ export class Session<Keys extends OrmKeys | StreamKeys = OrmKeys> {
       for (const part of parts) tables.push(...(await tx.tables(part)))
       return tables
     }
-    return await this.#inTransaction(runParts, settings)
+    return await this.#inTransaction(batch, runParts, settings)
   }
 
   /** Whether all statements expect that foreign keys are on, and so can run as a plain write. */
@@ -179,13 +179,17 @@ export class Session<Keys extends OrmKeys | StreamKeys = OrmKeys> {
     }
   }
 
-  /** Runs `work` in a transaction, because only a transaction can turn foreign keys off. */
+  /** Lets `work` run the batch in a transaction, because only that can turn foreign keys off. */
   async #inTransaction<Result>(
+    batch: readonly BatchStatement[],
     work: (tx: InteractiveTransaction) => Promise<Result>,
     settings?: OperationSettings,
   ): Promise<Result> {
     const all = { ...this.#settings, ...settings }
     const applyKeys = this.#captureKeys()
+    // To the program, this is a plain write, which must not survive its callback's rollback.
+    if (this.outerWrites.isInCallback && !batch.every(({ sql }) => isRead(sql)))
+      await this.outerWrites.awaitCommit(all)
     return await this.#db.transaction((tx) => applyKeys(tx).then(() => work(tx)), all)
   }
 }
