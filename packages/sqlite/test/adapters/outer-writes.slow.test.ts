@@ -125,6 +125,30 @@ describe.each(withCallbacks)('with %s', (_, openSubject) => {
   })
 })
 
+const orms = withCallbacks.filter(([name]) => name !== 'db.transaction')
+
+describe.each(orms)('with the pragmas of %s', (_, openSubject) => {
+  test.each([
+    ['commit', 'stored', [101, 130]],
+    ['rollback', 'a write outside', unchanged],
+  ])('without foreign keys, a write follows a %s too', async (end, result, balances) => {
+    const { db, clock } = openCopy()
+    const orm = await openSubject(libraries, db, {})
+    await orm.all('PRAGMA foreign_keys = OFF')
+    let write: Promise<unknown> | undefined
+    const ended = orm.transaction(async (tx) => {
+      await tx.all(addSql(2, 30))
+      write = orm.all(addSql(1, 1)).then(() => 'stored', textOf)
+      await clock.sleep(100)
+      await orm.all('SELECT * FROM accounts')
+      if (end === 'rollback') throw new Error('rollback')
+    })
+    expect(await ended.then(() => 'commit', textOf)).toContain(end)
+    expect(await write).toContain(result)
+    expect(await balancesOf(db)).toEqual(balances)
+  })
+})
+
 test('a write is refused if the commit fails, so that a retry does not repeat it', async () => {
   const db = open()
   const inAnotherRequest = AsyncResource.bind(() => db.run(addSql(2, 1)))
@@ -243,17 +267,22 @@ test.each([
   expect(await balancesOf(db)).toEqual(unchanged)
 })
 
-test("a write on Knex's outer object just before a failure is refused", async () => {
+test.each([
+  ['an error', () => JSON.parse('declined')],
+  ['a rollback', (trx: Untyped) => trx.rollback(new Error('declined'))],
+])("a write on Knex's outer object just before %s is refused", async (_, fail) => {
   const db = open()
   const { orm } = allSubjects.Knex(libraries, db)
-  let write: Promise<unknown> | undefined
-  const failed = orm.transaction(async (trx: Untyped) => {
-    await trx.raw(addSql(2, 30))
-    write = orm.raw(addSql(1, 1)).then(() => 'stored', textOf)
-    throw new Error('declined')
-  })
-  await expect(failed).rejects.toThrow('declined')
-  expect(await write).toContain('a write outside')
+  const writes: Promise<unknown>[] = []
+  const writeAndFail = (trx: Untyped) => {
+    writes.push(orm.raw(addSql(1, 1)).then(() => 'stored', textOf))
+    return fail(trx)
+  }
+  const afterStatement = (trx: Untyped) => trx.raw(addSql(2, 30)).then(() => writeAndFail(trx))
+  for (const callback of [writeAndFail, afterStatement])
+    await expect(orm.transaction(callback)).rejects.toThrow('declined')
+  expect(await Promise.all(writes)).toEqual(Array(2).fill(expect.stringContaining('is refused')))
+  expect(await balancesOf(db)).toEqual(unchanged)
 })
 
 test('a waiting write of Knex stores the values that it had when it began', async () => {

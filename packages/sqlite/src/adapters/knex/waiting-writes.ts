@@ -25,7 +25,27 @@ export interface KnexRunner {
   readonly builder: KnexBuilder
   connection?: Connection
   /** Runs the builder's statements on `connection`, or else on a connection from the pool. */
-  ensureConnection(...all: unknown[]): Promise<unknown>
+  run(): Promise<unknown>
+}
+
+/** Runs statements only after the commit of the transaction whose callback has created it. */
+class WaitingConnection extends Connection {
+  /** Identifies the connection in Knex's events. */
+  readonly __knexUid = randomUUID()
+  readonly #committed: Promise<void>
+
+  constructor(session: Session) {
+    super(session)
+    // Begin to wait at once: the callback may roll back before Knex sends the statement.
+    this.#committed = session.outerWrites.awaitCommit({})
+    // Nothing awaits this promise if Knex cannot compile the statement.
+    this.#committed.catch(() => {})
+  }
+
+  protected override async ready(): Promise<Session> {
+    await this.#committed
+    return this.session
+  }
 }
 
 export class WaitingWrites {
@@ -41,12 +61,11 @@ export class WaitingWrites {
     const { client, builder } = runner
     const isOuter = !('transacting' in client) && !builder._connection
     if (!isOuter || !this.#session.outerWrites.isInCallback || !changesRows(builder)) return runner
-    const run = runner.ensureConnection.bind(runner)
-    runner.ensureConnection = (...all) => {
+    const run = runner.run.bind(runner)
+    runner.run = () => {
       const session = this.#session.acquire()
-      // Knex's events identify a connection by this property.
-      runner.connection = Object.assign(new Connection(session), { __knexUid: randomUUID() })
-      const write = run(...all).finally(() => {
+      runner.connection = new WaitingConnection(session)
+      const write = run().finally(() => {
         session.foreignKeys.release()
         this.#unfinished.delete(write)
       })
