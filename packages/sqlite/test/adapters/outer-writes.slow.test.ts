@@ -314,6 +314,28 @@ test('a waiting write of Knex precedes the writes that follow its transaction', 
   expect(await balancesOf(db)).toEqual([2, 130])
 })
 
+test('waiting writes of Knex and of db keep their order, and their bytes', async () => {
+  const db = open()
+  await db.run('CREATE TABLE audit (bytes)')
+  const { orm } = allSubjects.Knex(libraries, db)
+  const writes: Promise<unknown>[] = []
+  const bytes = Buffer.of(0)
+  await orm.transaction(async (trx: Untyped) => {
+    for (const byte of [1, 2]) {
+      writes.push(
+        orm('audit')
+          .insert({ bytes: bytes.fill(byte) })
+          .then(),
+      )
+      await trx.raw(addSql(2, 1))
+    }
+    writes.push(db.run("INSERT INTO audit VALUES (x'03')"))
+  })
+  await Promise.all(writes)
+  const stored = await db.all('SELECT hex(bytes) AS bytes FROM audit ORDER BY rowid')
+  expect(stored.map((row) => row.bytes)).toEqual(['01', '02', '03'])
+})
+
 test("Knex's destroy() waits for the writes that have waited for a commit", async () => {
   const { orm } = allSubjects.Knex(libraries, open())
   let storedCount = 0

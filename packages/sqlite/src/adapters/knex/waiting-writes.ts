@@ -7,6 +7,7 @@
  * would store what the callback has changed in its values meanwhile.
  */
 import { randomUUID } from 'node:crypto'
+import type { Params, Table } from '../../engine/values.ts'
 import type { Session } from '../../session/session.ts'
 import { mainVerbOf } from '../../sql/sql-text.ts'
 import { Connection } from './connection.ts'
@@ -28,23 +29,13 @@ export interface KnexRunner {
   run(): Promise<unknown>
 }
 
-/** Runs statements only after the commit of the transaction whose callback has created it. */
 class WaitingConnection extends Connection {
   /** Identifies the connection in Knex's events. */
   readonly __knexUid = randomUUID()
-  readonly #committed: Promise<void>
 
-  constructor(session: Session) {
-    super(session)
-    // Begin to wait at once: the callback may roll back before Knex sends the statement.
-    this.#committed = session.outerWrites.awaitCommit({})
-    // Nothing awaits this promise if Knex cannot compile the statement.
-    this.#committed.catch(() => {})
-  }
-
-  protected override async ready(): Promise<Session> {
-    await this.#committed
-    return this.session
+  /** Awaits nothing first, or the write would escape a rollback that follows in the same turn. */
+  override execute(sql: string, params: Params): Promise<Table> {
+    return this.session.table(sql, params)
   }
 }
 
