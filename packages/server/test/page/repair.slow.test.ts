@@ -47,7 +47,8 @@ async function openFetchingMember(damagedWhile: 'running' | 'stopped') {
   const [first, peer] = await Promise.all([open('a'), open('b')])
   await enableAccessControl(first)
   await using admin = openAdmin({ servers: { a }, login: { user: 'root', password: 'root' } })
-  await admin.takeSnapshot(a, { timeoutMs: 60_000 })
+  // With an address, the call would try only one connection, whose login is slow on a busy host.
+  await admin.takeSnapshot('a', { timeoutMs: 60_000 })
   await first.writes.put(putOf(bytesOf('key'), bytesOf('private'), 0n))
   await peer.close()
 
