@@ -9,6 +9,8 @@ import { Cluster, type Member } from './cluster.ts'
 
 const mebibyte = 1024 * 1024
 
+const toMegabytes = (bytes: number): number => Math.round(bytes / 1e6)
+
 /** 4 MiB, from a short log entry. */
 const fill = `WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 1024)
   INSERT INTO items (data) SELECT randomblob(3990) FROM n`
@@ -21,15 +23,15 @@ export async function large(mebibytes: number, timeoutMs?: number): Promise<void
   }
   // The log must be trimmed, so that the new member receives the file.
   const cluster = new Cluster({ raft: { trailingEntriesMax: 10, ...timeouts } }, false)
-  const peaks = { server: 0, withHelpers: 0 }
+  const peaks = { server: 0, withHelpers: 0, byProcess: [0] }
   const meter = setInterval(() => {
     for (const program of cluster.programs.values()) {
       const [server = 0, ...helpers] = memoryOf(program.child.pid ?? 0)
       peaks.server = Math.max(peaks.server, server)
-      peaks.withHelpers = Math.max(
-        peaks.withHelpers,
-        helpers.reduce((a, b) => a + b, server),
-      )
+      const withHelpers = helpers.reduce((a, b) => a + b, server)
+      if (withHelpers <= peaks.withHelpers) continue
+      peaks.withHelpers = withHelpers
+      peaks.byProcess = [server, ...helpers]
     }
   }, 200)
   try {
@@ -46,9 +48,10 @@ export async function large(mebibytes: number, timeoutMs?: number): Promise<void
     clearInterval(meter)
     await cluster.stop()
   }
-  const [server, all] = [peaks.server, peaks.withHelpers].map((bytes) => Math.round(bytes / 1e6))
+  const [server, all] = [peaks.server, peaks.withHelpers].map(toMegabytes)
   console.log(`resident: at most ${server} MB in a server, and ${all} MB with its helpers`)
-  assert(peaks.withHelpers < 300e6, 'a server needs 300 MB or more')
+  const sum = peaks.byProcess.map(toMegabytes).join(' + ')
+  assert(peaks.withHelpers < 300e6, `a server and its helpers need 300 MB or more: ${sum}`)
   console.log('passed')
 }
 
