@@ -5,7 +5,7 @@ import { paceMethods } from 'kontiki/internal/api/runtime/index.js'
 import { warnOnce } from 'kontiki/internal/api/settings/index.js'
 import { type Database, outerWritesOf, writeInSteps } from '../client/database.ts'
 import type { OuterWrites } from '../client/outer-writes.ts'
-import { type BatchStatement, clockOf } from '../client/statements.ts'
+import { type BatchStatement, clockOf, noParams } from '../client/statements.ts'
 import {
   foreignKeysOf,
   type InteractiveTransaction,
@@ -14,7 +14,7 @@ import {
 } from '../client/transaction.ts'
 import type { TransactionSettings } from '../client/transaction-settings.ts'
 import { parseSavepoint } from '../engine/transaction-commands.ts'
-import type { Params, Table } from '../engine/values.ts'
+import { decode, encode, type Params, type Table } from '../engine/values.ts'
 import { OrmKeys } from '../foreign-keys/orm-keys.ts'
 import type { StreamKeys } from '../foreign-keys/stream-keys.ts'
 import { kindOf, refusal, SqlError } from '../sql/errors.ts'
@@ -112,13 +112,14 @@ export class Session<Keys extends OrmKeys | StreamKeys = OrmKeys> {
     const isPlain = keys.expectations()(sql) === 'on' || isRead(sql)
     if (isPlain) return this.#db.table(sql, params, settings)
     const { hasOwnOff } = keys
+    const copied = copyOf(params)
     try {
-      return await this.#inTransaction([{ sql }], (tx) => tx.table(sql, params), settings)
+      return await this.#inTransaction([{ sql }], (tx) => tx.table(sql, copied), settings)
     } catch (error) {
       if (kindOf(error) !== 'brokenKey') throw error
       if (await repair?.()) return noResult
       if (!hasOwnOff) throw error
-      return await this.#leaveOrphans(sql, params, settings)
+      return await this.#leaveOrphans(sql, copied, settings)
     }
   }
 
@@ -135,10 +136,11 @@ export class Session<Keys extends OrmKeys | StreamKeys = OrmKeys> {
     return table
   }
 
-  tables(batch: readonly BatchStatement[], settings?: OperationSettings): Promise<Table[]> {
+  async tables(batch: readonly BatchStatement[], settings?: OperationSettings): Promise<Table[]> {
     this.foreignKeys.noteUse()
-    if (this.#expectsKeys(batch)) return this.#db.tables(batch, settings)
-    return this.#inTransaction(batch, (tx) => tx.tables(batch), settings)
+    if (this.#expectsKeys(batch)) return await this.#db.tables(batch, settings)
+    const copied = batch.map((statement) => ({ ...statement, params: copyOf(statement.params) }))
+    return await this.#inTransaction(copied, (tx) => tx.tables(copied), settings)
   }
 
   /** Like `tables`, but pauses within a long batch. The caller must not change its values. */
@@ -192,6 +194,11 @@ export class Session<Keys extends OrmKeys | StreamKeys = OrmKeys> {
       await this.outerWrites.awaitCommit(all)
     return await this.#db.transaction((tx) => applyKeys(tx).then(() => work(tx)), all)
   }
+}
+
+/** A transaction begins later, when the caller may have changed its values, such as a Buffer. */
+function copyOf(params: Params = noParams): Params {
+  return decode(encode(params)) as Params
 }
 
 interface Queryable {

@@ -336,6 +336,24 @@ test('waiting writes of Knex and of db keep their order, and their bytes', async
   expect(stored.map((row) => row.bytes)).toEqual(['01', '02', '03'])
 })
 
+test('without foreign keys, waiting writes of Knex keep their bytes too', async () => {
+  const db = open()
+  await db.run('CREATE TABLE audit (bytes)')
+  const { orm } = allSubjects.Knex(libraries, db)
+  await orm.raw('PRAGMA foreign_keys = OFF')
+  const writes: Promise<unknown>[] = []
+  const bytes = Buffer.of(0)
+  await orm.transaction(async (trx: Untyped) => {
+    for (const byte of [1, 2, 3]) {
+      writes.push(orm.raw('INSERT INTO audit VALUES (?)', [bytes.fill(byte)]).then())
+      await trx.raw(addSql(2, 1))
+    }
+  })
+  await Promise.all(writes)
+  const stored = await db.all('SELECT hex(bytes) AS bytes FROM audit ORDER BY rowid')
+  expect(stored.map((row) => row.bytes)).toEqual(['01', '02', '03'])
+})
+
 test("Knex's destroy() waits for the writes that have waited for a commit", async () => {
   const { orm } = allSubjects.Knex(libraries, open())
   let storedCount = 0

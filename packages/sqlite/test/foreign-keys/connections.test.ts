@@ -1,7 +1,9 @@
 /** Whose statements a `PRAGMA foreign_keys` reaches, and when a statement may leave orphans. */
 import { beforeEach, describe, expect, test } from 'vitest'
 import { collectWarnings } from '../../../../test/harness/warnings.ts'
+import type { Params } from '../../src/engine/values.ts'
 import { libsqlHandler } from '../../src/libsql.ts'
+import type { Session } from '../../src/session/session.ts'
 import { foreignKeysOff as off, foreignKeysOn as on } from '../../src/sql/pragma.ts'
 import { close, execute, post, RawStream } from '../hrana/hrana.ts'
 import { requireDriver } from '../transactions/simulated.ts'
@@ -48,6 +50,44 @@ describe.each(['reserved', 'runner'] as const)('an ORM with %s connections', (ki
     await send(removeBob)
     expect(await owners()).toEqual([])
   })
+})
+
+describe.each([on, off])('after %s', (pragma) => {
+  const addNote = 'INSERT INTO notes VALUES (?)'
+  const rename = 'UPDATE users SET name = $name WHERE id = 2'
+
+  test.each([
+    ['statement', (orm: Session, params: Params) => orm.table(rename, params)],
+    ['batch', (orm: Session, params: Params) => orm.tables([{ sql: rename, params }])],
+  ])('a %s stores the values that it had when it began', async (_, write) => {
+    const { orm, owners } = open('reserved')
+    await orm.table(pragma)
+    const params = { $name: Buffer.of(1) }
+    const written = write(orm, params)
+    params.$name.fill(2)
+    await written
+    expect(await owners()).toEqual([Buffer.of(1)])
+  })
+
+  test('a value that SQL does not take is refused', async () => {
+    const { orm } = open('reserved')
+    await orm.table(pragma)
+    const params = [new Date()] as never
+    const error = { code: 'BAD_INPUT', message: expect.stringContaining('of the type Date') }
+    await expect(orm.table(addNote, params)).rejects.toMatchObject(error)
+    await expect(orm.tables([{ sql: addNote, params }])).rejects.toMatchObject(error)
+  })
+})
+
+test('a statement that leaves orphans stores the values that it had when it began', async () => {
+  collectWarnings()
+  const { copy, orm } = open('reserved')
+  await orm.table(off)
+  const params = [7]
+  const written = orm.table('UPDATE notes SET owner = ?', params)
+  params[0] = 8
+  await written
+  expect(await copy.db.all('SELECT owner FROM notes')).toEqual([{ owner: 7 }])
 })
 
 test("a reserved connection's OFF protects only rebuilds of other callers", async () => {
