@@ -56,9 +56,7 @@ export class ThreadService extends RealService {
       fullChecks = member.health().ok || isApplying ? 0 : fullChecks + 1
       if (fullChecks < 30) throw new Error(`${id} still has space`)
     })
-    // With space that it frees later, the member could catch up, and serve all calls again.
-    this.#refill = setInterval(() => this.#disks.get(id)?.fill(id), 10)
-    onTestFinished(() => clearInterval(this.#refill))
+    this.#keepFull(id)
     // The member could answer queries from its own database as long as that lacks no write.
     await writer.machines.db.run("INSERT INTO notes VALUES ('')")
   }
@@ -70,6 +68,13 @@ export class ThreadService extends RealService {
       const write = this.member('a').delete('x'.repeat(500_000), { timeoutMs: 5000 })
       if ((await write.catch(({ code }) => code)) !== 'DISK_FULL') throw new Error('there is space')
     })
+    this.#keepFull(id)
+  }
+
+  /** With space that it frees later, the member could catch up, and serve all calls again. */
+  #keepFull(id: string): void {
+    this.#refill = setInterval(() => this.#disks.get(id)?.fill(id), 10)
+    onTestFinished(() => clearInterval(this.#refill))
   }
 
   emptyDisk(id: string): void {
