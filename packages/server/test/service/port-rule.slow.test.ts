@@ -229,6 +229,7 @@ test.each([
     openDatabase({ id, servers, secret, bootstrap: true, dataDir: path(`${folder}-${id}`) })
   const [a, b, c] = await Promise.all([open('a'), open('b'), open('c')])
   onTestFinished(async () => void (await Promise.all([a.close(), b.close(), c.close()])))
+  await a.ready()
   await a.run('CREATE TABLE notes (text)')
   await c.close()
   // The port is taken, so the command ends right after it has applied the rule.
