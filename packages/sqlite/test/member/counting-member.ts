@@ -14,17 +14,20 @@ export interface Counts {
   trials: number
   /**
    * Hold flags do not count. A client whose pass has expired in a pause sets the flag beside the
-   * leader, which adds one small entry to that transaction.
+   * leader, which adds one small entry to that transaction. Checksums do not count either, because
+   * their number depends on how long the load takes.
    */
   entries: number
 }
 
 const counts: Counts = { inHelpers: 0, trials: 0, entries: 0 }
 
+const isChecksum = (command: Uint8Array): boolean => decodeCommand(command)[0] === 'checksum'
+
 const runJob = HelperProcess.prototype.run
 HelperProcess.prototype.run = function (job, signal) {
   const [name, entry] = job as [string, { command: Uint8Array }]
-  const isWrite = name === 'apply' && decodeCommand(entry.command)[0] !== 'checksum'
+  const isWrite = name === 'apply' && !isChecksum(entry.command)
   if (isWrite || name === 'read' || name === 'runTrial') counts.inHelpers += 1
   return runJob.call(this, job, signal)
 }
@@ -35,11 +38,11 @@ Trials.prototype.run = function (request) {
   return runTrial.call(this, request)
 }
 
-const holdIndexes = new Set<number>()
+const ignoredIndexes = new Set<number>()
 const applyBatch = DatabaseFile.prototype.apply
 DatabaseFile.prototype.apply = function (batch) {
   for (const { index, command } of batch.commands) {
-    if (isHoldCommand(command)) holdIndexes.add(index)
+    if (isHoldCommand(command) || isChecksum(command)) ignoredIndexes.add(index)
   }
   return applyBatch.call(this, batch)
 }
@@ -73,11 +76,11 @@ for await (const line of createInterface(process.stdin)) {
   // This query waits until the member has applied all writes.
   await db.get('SELECT 1')
   const { lastApplied } = db.server.status()
-  const entries = lastApplied - countedIndex - holdIndexes.size
+  const entries = lastApplied - countedIndex - ignoredIndexes.size
   process.stdout.write(`${JSON.stringify({ ...counts, entries })}\n`)
   if (line !== 'counts') continue
   countedIndex = lastApplied
-  holdIndexes.clear()
+  ignoredIndexes.clear()
   Object.assign(counts, { inHelpers: 0, trials: 0 })
 }
 await db.close()

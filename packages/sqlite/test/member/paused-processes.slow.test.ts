@@ -64,7 +64,7 @@ test('pauses send no statement to a helper, and add no entries or trials', async
     keepPausing(members, done.signal),
   ])
   expect([calm.inHelpers, paused.inHelpers]).toEqual([0, 0])
-  // The periodic checksum is an entry too, and can interrupt a trial.
   expect(paused.entries).toBeLessThan(1.05 * calm.entries)
+  // The periodic checksum can interrupt a trial.
   expect(paused.trials).toBeLessThan(1.05 * calm.trials)
 }, 240_000)
