@@ -88,7 +88,7 @@ class Site {
       const server = this.#servers.get(stopped[1] as string) as Program
       server.child.kill(stopped[2] === 'has died' ? 'SIGKILL' : 'SIGTERM')
       const { status } = await server.ended
-      expect(status).toBe(stopped[2] === 'has died' ? null : 0)
+      expect(status, server.lastErrorLine).toBe(stopped[2] === 'has died' ? null : 0)
     } else if (lost !== null) {
       rmSync(join(this.#workplace.folder, `data-${lost[1]}`), { recursive: true })
     } else if (damaged !== null) {
@@ -110,7 +110,7 @@ class Site {
     for (let i = 0; i < 18; i++) {
       const put = ['kv', 'put', 'large', '-']
       const ended = await this.#workplace.run(put, 'x'.repeat(500_000), this.#environment)
-      expect(ended).toMatchObject({ status: 0, stderr: '' })
+      expect(ended, ended.stderr).toMatchObject({ status: 0, stderr: '' })
     }
   }
 
