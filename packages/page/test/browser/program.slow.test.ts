@@ -137,9 +137,11 @@ test('each of 71 failed jobs can be found, read completely and retried', async (
   const input = `${markup}${'x'.repeat(5000)}`
   const ids = Array.from({ length: 71 }, (_, at) => `mail-${10 + at}`)
   for (const id of ids) await queue.add(input, { id, name: 'welcome' })
+  await page.waitForSelector('[aria-pressed="true"]:text-is("Due 71")')
   let isBroken = true
   void queue.work(() => (isBroken ? Promise.reject(error) : 'sent'), { onError: () => {} })
-  await page.click('text=71 failed')
+  await page.waitForSelector('.health >> text=71 failed jobs')
+  await page.click('button:text-is("71 failed")')
   const listed = async (range: string): Promise<string[]> => {
     await page.waitForSelector(`text=Jobs ${range} of 71`)
     return page.evaluate('[...document.querySelectorAll(".jobs .name")].map((a) => a.textContent)')
