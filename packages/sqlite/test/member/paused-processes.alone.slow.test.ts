@@ -1,4 +1,9 @@
-/** A CPU limit or a busy host pauses a process. Its statements must not look slow for that. */
+/**
+ * A CPU limit or a busy host pauses a process. Its statements must not look slow for that.
+ *
+ * This test runs alone, because other tests would lengthen the pauses. A pause that outlasts a
+ * pass (`passFreshMs`) can make a transaction repeat its trial.
+ */
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { freePorts, Program } from '@kontiki/testing/internal/process/index.js'
