@@ -73,7 +73,7 @@ const usage = `usage: npm run bench -- [${Object.keys(benchmarks).join('|')}]...
   --sizes LIST         size: GiB of keys and values in a store (0.4,4)
   --values LIST        size: bytes of a value (500,5000)
   --systems LIST       the systems that a comparison measures (kontiki,etcd,redis,postgres);
-                       service: kontiki,optimistic,peer,waiting-peer, and the last release, 0.10.0;
+                       service: kontiki,optimistic,peer,waiting-peer, and the last release, 0.11.0;
                        transactions: kontiki,optimistic,postgres; dqlite: kontiki,dqlite;
                        sweep: kontiki,peer
   --delay MS           etcd, redis, queue, broadcast, sqlite, transactions, service: the one-way
