@@ -231,8 +231,6 @@ export const processWarnings: Advice = {
   KONTIKI_SLOW_IMPORT: `A step of \`db.import\` has taken five seconds. If a member warns with
     \`DISK_FULL\`, free the space that the message names, and the import continues.`,
   KONTIKI_LONG_WRITE: 'A write to the database has run for 30 seconds, and delays later writes.',
-  KONTIKI_FULL_TEXT_ROWID: `Until all members run release 0.11 or later, last_insert_rowid() is 0 in
-    a transaction after a write to an FTS3 or FTS4 index. Finish the upgrade, or use RETURNING.`,
   KONTIKI_ASSERTION_FAILED: `Kontiki has found a bug in its own code. The call or the server that
     met it has failed. Report the warning with its stack, and restart the process.`,
   KONTIKI_UNKNOWN_SQLITE: `Kontiki does not understand the bytecode of this version of SQLite, so

@@ -2,8 +2,7 @@
 import * as sqlite from '@kontiki/sqlite'
 import * as kontiki from 'kontiki'
 import { hashPassword } from 'kontiki/internal/store/access/index.js'
-import { whenActive } from 'kontiki/internal/store/connection/index.js'
-import { type AccessChange, keysWithPrefix } from 'kontiki/internal/store/machine/index.js'
+import type { AccessChange } from 'kontiki/internal/store/machine/index.js'
 import { StoreClient } from 'kontiki/internal/store/open-store/index.js'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { waitFor } from '../harness/waiting.ts'
@@ -43,6 +42,10 @@ async function openMember(library: Library, place: Place) {
   return closedAtEnd(await library.kontiki.openStore({ ...place, machines: machinesOf(library) }))
 }
 
+async function openStore(library: Library, place: Place) {
+  return closedAtEnd(await library.kontiki.openStore(place))
+}
+
 type Member = Awaited<ReturnType<typeof openMember>>
 
 /** Returns the features that a server has and does not use, except that of a setting. */
@@ -50,6 +53,10 @@ function inactiveOf({ server }: { readonly server: Pick<kontiki.KontikiServer, '
   const { known, active, unused = [] } = server.status().features ?? expect.fail()
   const isUsed = (name: string) => active?.names.includes(name) && !unused.includes(name)
   return known.names.filter((name) => !isUsed(name) && name !== 'leaseCheckpoints')
+}
+
+async function activationOf(name: string, member: Parameters<typeof inactiveOf>[0]) {
+  await waitFor(`the activation of ${name}`, () => !inactiveOf(member).includes(name))
 }
 
 async function lead(id: string, servers: Place['servers']): Promise<void> {
@@ -84,10 +91,18 @@ async function oldCluster() {
   await a.machines.db.run('INSERT INTO notes VALUES (1)')
   await a.machines.counter.commands.add()
   await lead('a', places[0].servers)
-  expect(inactiveOf(a)).toEqual(
-    expect.arrayContaining(['access', 'expiringKeys', 'refunds', 'machines.db.disk.revision-4']),
-  )
   return { last, places, a, b, c }
+}
+
+/** Like `oldCluster`, but `c` is dead, so the features that were new in that release are inactive. */
+async function partlyActivatedCluster() {
+  const last = await loadRelease()
+  const places = await unpack(recordings.get('0.2.2: three servers') ?? expect.fail())
+  const [a, b] = await Promise.all([openStore(last, places[0]), openStore(last, places[1])])
+  await a.put('users/ada', 1)
+  await lead('a', places[0].servers)
+  expect(inactiveOf(a)).toEqual(['dataDeletions'])
+  return { last, places, a, b }
 }
 
 test('a new cluster has all features at its first write', patient, async () => {
@@ -116,15 +131,10 @@ test('an upgraded cluster has all features, and keeps them without a member', pa
 })
 
 test('a majority activates the features of the last release before a write', patient, async () => {
-  const { places, ...old } = await oldCluster()
-  await Promise.all([old.a, old.b, old.c].map((member) => member.close()))
-  const [a] = await Promise.all([openMember(current, places[0]), openMember(current, places[1])])
-  await a.put('key', 1)
-  await a.get('key')
-  expect(inactiveOf(a).filter((name) => !name.startsWith('machines.counter.'))).toEqual([
-    'dataDeletions',
-    'machines.db.disk.revision-6',
-  ])
+  const { places, ...old } = await partlyActivatedCluster()
+  await Promise.all([old.a.close(), old.b.close()])
+  const [a] = await Promise.all([openStore(current, places[0]), openStore(current, places[1])])
+  expect(await a.delete({ prefix: 'users/' })).toMatchObject({ deleted: 1 })
 })
 
 test('a new client works while the last release leads', patient, async () => {
@@ -136,16 +146,15 @@ test('a new client works while the last release leads', patient, async () => {
   expect(a.server.status().role).toBe('leader')
 })
 
-test('a new client names the member that the last release waits for', patient, async () => {
-  const { places, c } = await oldCluster()
-  await c.close()
-  await using client = kontiki.connectStore({ servers: places[0].servers, timeoutMs: 3000 })
-  await client.put('key', 1)
-  await expect(client.put('key', 2, { ttl: '1h' })).rejects.toMatchObject({
-    code: 'NOT_ACTIVE',
-    outcome: 'notApplied',
-    message: expect.stringContaining('c does not answer'),
-  })
+test('a new member activates what the last release could not, and back', patient, async () => {
+  const { last, places, ...old } = await partlyActivatedCluster()
+  await old.b.close()
+  const b = await openStore(current, places[1])
+  await activationOf('dataDeletions', b)
+  expect(await b.delete({ prefix: 'users/' })).toMatchObject({ deleted: 1 })
+  await b.close()
+  const back = await openStore(last, places[1])
+  expect(await back.get('users/ada')).toBeNull()
 })
 
 test(
@@ -169,35 +178,17 @@ test(
 )
 
 test('access control does not keep a new member from taking the leadership', patient, async () => {
-  const { places, b, c } = await oldCluster()
+  const { places, b } = await partlyActivatedCluster()
   const { servers, timeoutMs } = places[0]
   const client = closedAtEnd(new StoreClient({ servers, timeoutMs }))
-  const keys = keysWithPrefix(new TextEncoder().encode('machines/'))
   const changes: AccessChange[] = [
     { action: 'addUser', user: 'root', passwordHash: await hashPassword('secret') },
     { action: 'grantRole', user: 'root', role: 'root' },
-    { action: 'addUser', user: 'ada', passwordHash: await hashPassword('secret') },
-    { action: 'addRole', role: 'reader' },
-    { action: 'grantRole', user: 'ada', role: 'reader' },
-    { action: 'grantPermission', role: 'reader', type: 'read', keys },
     { action: 'enable', secret: 's'.repeat(32) },
   ]
-  for (const change of changes) {
-    const command = { kind: 'access', change } as const
-    await whenActive(client, command, {}, (settings) => client.propose(command, settings))
-  }
-  // A user who may not write cannot activate a revision, and needs none.
-  const login = { user: 'ada', password: 'secret' }
-  const machines = machinesOf(current)
-  await using reader = kontiki.connectStore({ servers, timeoutMs, login, machines })
-  const notes = await reader.machines.db.transaction((tx) => tx.all('SELECT n FROM notes'))
-  expect(notes).toEqual([{ n: 1 }])
-
+  for (const change of changes) await client.propose({ kind: 'access', change })
   await b.close()
-  await c.close()
-  const upgraded = await openMember(current, places[1])
-  await expectStoreFeatures(upgraded)
-  await expectRevisions(upgraded.machines.db)
+  await activationOf('dataDeletions', await openStore(current, places[1]))
 })
 
 test('an early database has all revisions at its first transaction', patient, async () => {
@@ -209,29 +200,20 @@ test('an early database has all revisions at its first transaction', patient, as
   expect(inactiveOf(db)).toEqual([])
 })
 
-test.each(['a new client', 'a new member beside a dead one'])(
-  '%s has the revisions that an old database lacks under the last release',
-  patient,
-  async (who) => {
-    const last = await loadRelease()
-    const places = await unpackCluster('0.6.0: no sales')
-    const procedures = { sell: { 1: () => {} }, note: { 1: () => {} } }
-    const open = async (library: Library, place: Place) =>
-      closedAtEnd(await library.sqlite.openDatabase({ ...place, procedures }))
-    const isClient = who === 'a new client'
-    // The last release never sees all members, so it cannot even mark a revision as unused.
-    const [a, b] = await Promise.all([open(last, places[0]), open(last, places[1])])
-    await a.ready()
-    await lead('a', places[0].servers)
-    expect(inactiveOf(a)).toEqual(expect.arrayContaining(['disk.revision-4', 'disk.revision-5']))
-    if (isClient) await open(last, places[2])
-    else await b.close()
-    const { servers, timeoutMs } = places[0]
-    const db = isClient
-      ? closedAtEnd(sqlite.connectDatabase({ servers, timeoutMs }))
-      : await open(current, places[1])
-    await expectRevisions(db)
-    await a.get('SELECT 1')
-    expect(inactiveOf(a)).toEqual([])
-  },
-)
+test('a new member activates the revision that the last release could not', patient, async () => {
+  const last = await loadRelease()
+  const places = await unpackCluster('0.6.0: no sales')
+  const procedures = { sell: { 1: () => {} }, note: { 1: () => {} } }
+  const open = async (library: Library, place: Place) =>
+    closedAtEnd(await library.sqlite.openDatabase({ ...place, procedures }))
+  const [a, b] = await Promise.all([open(last, places[0]), open(last, places[1])])
+  await a.ready()
+  await lead('a', places[0].servers)
+  expect(inactiveOf(a)).toContain('disk.revision-6')
+  await b.close()
+  const db = await open(current, places[1])
+  await activationOf('disk.revision-6', db)
+  await expectRevisions(db)
+  await a.get('SELECT 1')
+  expect(inactiveOf(a)).toEqual([])
+})

@@ -1,21 +1,9 @@
 /** The deletion of a prefix removes the keys that `entries` lists, and no others. */
-import { type Store, StoreError } from 'kontiki'
-import { StoreConnection } from 'kontiki/internal/store/connection/index.js'
-import { needsDataDeletions } from 'kontiki/internal/store/machine/index.js'
-import { describe, expect, test, vi } from 'vitest'
+import type { Store } from 'kontiki'
+import { expect, test } from 'vitest'
 import { all, contentsOf, numbers, open } from '../../../../test/harness/queues.ts'
 
 const everything = { prefix: '' }
-
-/** Makes the cluster answer as it does while a member runs release 0.10.0. */
-function refuseDataDeletions(): void {
-  const { propose } = StoreConnection.prototype
-  const spy = vi.spyOn(StoreConnection.prototype, 'propose')
-  spy.mockImplementation(function (this: StoreConnection, command, settings) {
-    if (needsDataDeletions(command)) return Promise.reject(new StoreError('malformed'))
-    return propose.call(this, command, settings)
-  })
-}
 
 /** Opens a store with a job, a task, a message, a held lock, and data keys around all of those. */
 async function openWithAllKinds() {
@@ -34,55 +22,44 @@ async function openWithAllKinds() {
   return { ...opened, internalKeys }
 }
 
-describe.each(['new members', 'a member of 0.10.0'])('with %s', (members) => {
-  const isOld = members !== 'new members'
+test.each<[string, (store: Store) => Promise<unknown>]>([
+  ['delete', async (store) => expect(await store.delete(everything)).toHaveProperty('deleted', 8)],
+  ['a transaction', (store) => store.transaction({ do: [{ delete: everything }] })],
+  [
+    'a job',
+    async (store) => {
+      const [queue, stop] = [store.queue('wipe', { keep: false }), new AbortController()]
+      await queue.add(1)
+      const settings = { signal: stop.signal, onDone: () => stop.abort() }
+      await queue.work((_, { changes }) => changes.push({ delete: everything }), settings)
+    },
+  ],
+])('%s removes all data, and no internal key', async (_, remove) => {
+  const { ada, internalKeys } = await openWithAllKinds()
+  await remove(ada)
+  expect(Object.keys(await contentsOf(ada))).toEqual(internalKeys)
+})
 
-  test.each<[string, (store: Store) => Promise<unknown>]>([
-    [
-      'delete',
-      async (store) => expect(await store.delete(everything)).toHaveProperty('deleted', 8),
-    ],
-    ['a transaction', (store) => store.transaction({ do: [{ delete: everything }] })],
-    [
-      'a job',
-      async (store) => {
-        const [queue, stop] = [store.queue('wipe', { keep: false }), new AbortController()]
-        await queue.add(1)
-        const settings = { signal: stop.signal, onDone: () => stop.abort() }
-        await queue.work((_, { changes }) => changes.push({ delete: everything }), settings)
-      },
-    ],
-  ])('%s removes all data, and no internal key', async (_, remove) => {
-    const { ada, internalKeys } = await openWithAllKinds()
-    if (isOld) refuseDataDeletions()
-    await remove(ada)
-    expect(Object.keys(await contentsOf(ada))).toEqual(internalKeys)
-  })
+test('a transaction with the most operations can delete prefixes', async () => {
+  const { ada } = open()
+  for (const key of ['users/0/a', 'users/127/a', 'users/128/a']) await ada.put(key, 1)
+  await ada.transaction({ do: numbers(128).map((n) => ({ delete: { prefix: `users/${n}/` } })) })
+  expect(Object.keys(await contentsOf(ada))).toEqual(['users/128/a'])
+})
 
-  test('a transaction with the most operations can delete prefixes', async () => {
-    const { ada } = open()
-    for (const key of ['users/0/a', 'users/127/a', 'users/128/a']) await ada.put(key, 1)
-    if (isOld) refuseDataDeletions()
-    await ada.transaction({ do: numbers(128).map((n) => ({ delete: { prefix: `users/${n}/` } })) })
-    expect(Object.keys(await contentsOf(ada))).toEqual(['users/128/a'])
-  })
+test('delete counts the keys of a prefix without internal keys', async () => {
+  const { ada } = open()
+  for (const key of ['users/a', 'users/b', 'users0']) await ada.put(key, 1)
+  expect(await ada.delete({ prefix: 'users/' })).toMatchObject({ deleted: 2 })
+  expect(Object.keys(await contentsOf(ada))).toEqual(['users0'])
+})
 
-  test('delete counts the keys of a prefix without internal keys', async () => {
-    const { ada } = open()
-    for (const key of ['users/a', 'users/b', 'users0']) await ada.put(key, 1)
-    if (isOld) refuseDataDeletions()
-    expect(await ada.delete({ prefix: 'users/' })).toMatchObject({ deleted: 2 })
-    expect(Object.keys(await contentsOf(ada))).toEqual(['users0'])
-  })
-
-  test('a lock below a deleted prefix stays with its holder', async () => {
-    const { ada } = await openWithAllKinds()
-    if (isOld) refuseDataDeletions()
-    expect(await ada.typed('orders/').delete(everything)).toMatchObject({ deleted: 3 })
-    const second = ada.lock('orders/17', () => {}, { wait: false })
-    await expect(second).rejects.toMatchObject({ code: 'LOCK_BUSY' })
-    expect(await all(ada.entries(everything))).toHaveLength(5)
-  })
+test('a lock below a deleted prefix stays with its holder', async () => {
+  const { ada } = await openWithAllKinds()
+  expect(await ada.typed('orders/').delete(everything)).toMatchObject({ deleted: 3 })
+  const second = ada.lock('orders/17', () => {}, { wait: false })
+  await expect(second).rejects.toMatchObject({ code: 'LOCK_BUSY' })
+  expect(await all(ada.entries(everything))).toHaveLength(5)
 })
 
 test('no lock is lost while its prefix is deleted again and again', async () => {

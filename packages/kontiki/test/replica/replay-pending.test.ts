@@ -24,7 +24,7 @@ function recorderWith(logTerm: number, canStop = true): ReplayRecorder {
       log: { lastIndex: 10, matches },
     },
     storage: { stored: encodeRecords([record]) },
-    check: { canStop: () => canStop, needsClockWatch: () => false },
+    check: { canStop: () => canStop },
     watchClock() {},
   } as never)
 }

@@ -85,7 +85,6 @@ export class TrialRouter {
     try {
       return (await this.#timed(() => ask(this.#route, request, limits))) as TrialEnd[]
     } catch (error) {
-      // A leader of release 0.10.0 lacks this request.
       if (error instanceof SqlError || isTooLargeToSend(error as KontikiError)) return []
       throw error
     }

@@ -1,8 +1,6 @@
 /** `changes()` before and after the feature that makes it exact. */
 import { openCluster } from '@kontiki/testing'
 import { beforeEach, expect, test } from 'vitest'
-import { collectWarnings } from '../../../../test/harness/warnings.ts'
-import { spoiledRowidText } from '../../src/engine/counters.ts'
 import { revision4, revision6 } from '../../src/engine/features.ts'
 import type { Transaction } from '../../src/engine/procedures.ts'
 import type { Database } from '../../src/index.ts'
@@ -301,24 +299,6 @@ test('UPDATE OR REPLACE needs an earlier insert if its trigger repeats another',
   await expect(copy.db.run(update)).rejects.toThrow('last_insert_rowid() before the first insert')
   await copy.write(addItem, update)
   expect(await copy.rows('SELECT * FROM counts')).toEqual([[7]])
-})
-
-test('before the sixth revision, a transaction warns of the rowid beside FTS4', async () => {
-  const warnings = collectWarnings()
-  const copy = new SimulatedCopy({ migrations: tables })
-  copy.features = copy.features.filter((name) => name !== revision6)
-  const { db } = copy
-  const write = () =>
-    db.transaction(async (tx) => {
-      await tx.run(insert)
-      await tx.run('INSERT INTO counts SELECT last_insert_rowid()')
-    })
-  await write()
-  await db.run('CREATE VIRTUAL TABLE words USING fts4(text)')
-  await db.transaction((tx) => tx.run(insert))
-  expect(warnings).toEqual([])
-  await write()
-  expect(warnings).toEqual([spoiledRowidText])
 })
 
 const procedures = {

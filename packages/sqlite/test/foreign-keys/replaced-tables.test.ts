@@ -6,7 +6,7 @@ import { presumedRebuildSql } from '../../src/engine/replaced-tables.ts'
 import { digestOutcome } from '../../src/engine/transaction-commands.ts'
 import { foreignKeysOff as off, foreignKeysOn as on } from '../../src/sql/pragma.ts'
 import { requireDriver, SimulatedCopy } from '../transactions/simulated.ts'
-import { addEve, family, open, remedy, removeBob, users } from './family.ts'
+import { addEve, family, open, removeBob, users } from './family.ts'
 
 beforeEach(requireDriver)
 
@@ -225,44 +225,13 @@ describe('where Kontiki turns the keys off for a rebuild', () => {
   })
 })
 
-describe('before the sixth revision, where Kontiki turns the keys off', () => {
-  function openOld() {
-    const opened = open('streams')
-    opened.copy.features = opened.copy.features.filter((name) => name !== revision6)
-    return opened
-  }
-  const withEve = ['DROP TABLE users', users, addEve]
-
-  test.each([
-    [withEve],
-    [[...withEve, 'ALTER TABLE notes RENAME TO texts']],
-    [[...withEve, ...rebuildNotes]],
-  ])('new values do not get the children: %#', async (statements) => {
-    const { batch, owners } = openOld()
-    const message = expect.stringContaining(remedy)
-    await expect(batch(...statements)).rejects.toMatchObject({ ...refusal, message })
-    expect(await owners()).toEqual(['Bob'])
-  })
-
-  test.each([
-    ...Object.values(rebuilds).map((statements): [string[], string[]] => [statements, ['Bob']]),
-    [[...rebuild, "INSERT INTO users VALUES (3, 'Zoe')"], ['Bob']],
-    [[off, ...withEve], ['Eve']],
-    [[...withEve, 'DELETE FROM notes'], []],
-    [[...withEve, 'DROP TABLE notes', notes, 'INSERT INTO notes VALUES (2)'], ['Eve']],
-  ])('%j runs', async (statements, left) => {
-    const { batch, owners } = openOld()
-    await batch(...statements)
-    expect(await owners()).toEqual(left)
-  })
-
-  test('an entry is applied without the check, as in release 0.10.0', async () => {
-    const { copy, owners } = openOld()
-    await copy.db.ready()
-    const digest = digestOutcome([[], [], 0, 0])
-    const statements = [presumedRebuildSql, ...withEve]
-    const recorded = statements.map((sql): Recorded => [[sql, [], 'none'], digest])
-    await copy.propose(['commit', ['ticket', 0, false], recorded])
-    expect(await owners()).toEqual(['Eve'])
-  })
+test('before the sixth revision, an entry is applied without the check', async () => {
+  const { copy, owners } = open('streams')
+  copy.features = copy.features.filter((name) => name !== revision6)
+  await copy.db.ready()
+  const digest = digestOutcome([[], [], 0, 0])
+  const statements = [presumedRebuildSql, 'DROP TABLE users', users, addEve]
+  const recorded = statements.map((sql): Recorded => [[sql, [], 'none'], digest])
+  await copy.propose(['commit', ['ticket', 0, false], recorded])
+  expect(await owners()).toEqual(['Eve'])
 })

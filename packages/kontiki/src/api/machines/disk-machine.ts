@@ -232,7 +232,6 @@ export class DiskMachine<Calls = DiskCalls> {
   /** Returns the result of the definition's `calls`, or the raw calls if it has none. */
   callsOf(target: Target, time: Time, member?: DiskMember): Calls {
     const raw = this.rawCallsOf(target, time)
-    Object.defineProperty(raw, 'leaderStatus', { value: time.leaderStatus })
     Object.defineProperty(raw, 'ready', { value: time.ready })
     const reporting = reportings.get(target)
     // A database finds the store's telemetry here.

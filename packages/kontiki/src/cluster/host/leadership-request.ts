@@ -1,6 +1,7 @@
 /**
- * A leader of release 0.10.0 activates an established feature only at its first use, and only while
- * all members answer. If one is down, a member of this release takes over, and activates them.
+ * A leader of the last release activates the features that were new in it only while all members
+ * answer. This release relies on them. So if a member is down, a member of this release takes over,
+ * and activates them.
  */
 import type { AdminQuestion } from '../../consensus/wire/index.ts'
 import type { ActivatingHost, ActivatingMember } from './activation-parts.ts'

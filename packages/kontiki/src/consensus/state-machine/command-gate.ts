@@ -40,6 +40,4 @@ export interface LogAccess {
   log: OwnLog | null
   /** Marks the query of a user who may not write, and so must not cause a command of the server. */
   markReader: ((query: Uint8Array) => Uint8Array) | null
-  /** Whether the entries that this server has applied have activated all established features. */
-  hasEstablished(): boolean
 }

@@ -92,7 +92,6 @@ export class DiskRunner extends Runner {
     gate: null,
     log: null,
     markReader: null,
-    hasEstablished: () => this.features.active !== null && this.features.lacking.length === 0,
   }
   /** The progress of copying the files to or from a snapshot; null if no copy is in progress. */
   copy: { bytes: number; readonly total: number } | null = null

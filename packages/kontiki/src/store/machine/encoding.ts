@@ -133,7 +133,7 @@ export class BatchWriter {
 
   /**
    * Whether a put may join. Puts with `ttlMs` are batched apart, because their batch has a
-   * timestamp, and a leader of release 0.10.0 can refuse it as a whole.
+   * timestamp.
    */
   hasRoomFor(put: PutRequest): boolean {
     if (this.#hasTimestamp !== (put.ttlMs !== undefined)) return false

@@ -493,7 +493,7 @@ export class StoreMachine implements ByteMachine {
     { term, index }: Context,
     pace: Pace,
   ): Steps<ListedResult> {
-    // Release 0.10.0 cannot decode such a command, so its timestamp must expire no keys.
+    // Release 0.10.0 could not decode such a command, so its timestamp expires no keys.
     if (needsDataDeletions(command) && !this.features.has(dataDeletionsFeature)) {
       return refusal('malformed')
     }

@@ -3,8 +3,7 @@
  * plain writes also states their place among that client's transactions: the writes of `web/7>4`
  * were all called after the tickets up to `web/4` were made. The writes of `web/7>4!` are also
  * urgent. The transaction `web/7+` accepts an early grant. The client `3f9a@b` runs in the instance
- * `b`. These facts are part of the ticket, because servers of release 0.10.0 reject a request with
- * an unknown field.
+ * `b`.
  */
 import type { Ticket } from '../../engine/requests.ts'
 
