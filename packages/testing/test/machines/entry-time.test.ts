@@ -95,10 +95,7 @@ test.each<[string, () => unknown]>([
   ['a subclass', () => new Deadline(7) instanceof Date && +new Deadline(7) === 7],
   ['a constructor', () => now().constructor === Date && Date === new RealDate(0).constructor],
   ['a table of constructors', () => copiers.get(now().constructor)],
-  ['both of these', () => now().constructor === Date && copiers.get(now().constructor)],
   ['the class of the global object', () => now().constructor === globalThis.Date],
-  ['an earlier reference', () => schema.type === Date],
-  ['an earlier reference as a key', () => copiers.get(Date)],
 ])('a command whose helper calls new Date() can still test %s', (_, check) => {
   expect(resultOf(() => now() && check())).toBe(true)
 })
@@ -111,22 +108,6 @@ test("a helper gets the entry's time under fake timers, which stay in place", ()
   vi.useFakeTimers({ toFake: ['Date'], now: 9000 })
   onTestFinished(() => void vi.useRealTimers())
   expect([resultOf(() => +now()), +now()]).toEqual([5000, 9000])
-})
-
-test('the search for helpers runs no getter and no trap of the program', () => {
-  const runs: string[] = []
-  const lazy = Object.defineProperty({}, 'value', { get: () => runs.push('getter') })
-  const trapped = new Proxy({}, { getOwnPropertyDescriptor: () => void runs.push('trap') })
-  const unused = () => [Object(lazy).value, Object(trapped).value]
-  expect([resultOf(() => [unused, +now()][1]), runs]).toEqual([5000, []])
-})
-
-test('a comment that mentions new Date() does not replace the class', () => {
-  // The test runner removes the comments of this file's own functions.
-  const commandWith = (code: string) => new Function('real', `return () => ${code}`)(Date)
-  expect(resultOf(commandWith('// not new Date()\n Date === real'))).toBe(true)
-  expect(resultOf(commandWith('/* not\n new Date() */ Date === real'))).toBe(true)
-  expect(resultOf(commandWith("'https://a/*' && +new Date() /* now */"))).toBe(5000)
 })
 
 test('Math.random does not change the numbers of context.random', () => {

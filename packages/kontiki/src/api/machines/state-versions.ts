@@ -11,7 +11,8 @@
  * replaying wrongly. Programs would overwrite a single `migrate(state, from)` for the next version.
  */
 
-import { dateShiftMs, withDateClass } from '../../base/entry-time.ts'
+import { noBytes } from '../../base/bytes.ts'
+import { dateShiftMs, withEntryTime } from '../../base/entry-time.ts'
 import type { Steps } from '../../base/steps.ts'
 import {
   type Activation,
@@ -106,9 +107,8 @@ export class StateVersions {
       yield* checkEncodable(first, this.#definition)
       if (source.isSmall) {
         const copy = yield* source.copy()
-        const { now } = Date
-        const shifted = (): number => now() + dateShiftMs
-        const second = withDateClass(shifted, () => upgradeState(copy, upgrade))
+        const shifted = { index: 0, dateMs: Date.now() + dateShiftMs, seed: noBytes }
+        const second = withEntryTime(shifted, () => upgradeState(copy, upgrade))
         if (areDifferent(first, second, this.#definition))
           this.#nondeterministicVersions.add(activation.version)
       }
