@@ -19,7 +19,7 @@ import { OrmKeys } from '../foreign-keys/orm-keys.ts'
 import type { StreamKeys } from '../foreign-keys/stream-keys.ts'
 import { kindOf, refusal, SqlError } from '../sql/errors.ts'
 import { foreignKeysOff, foreignKeysOn, parseForeignKeys, readsForeignKeys } from '../sql/pragma.ts'
-import { isRead, tokensOf } from '../sql/sql-text.ts'
+import { isRead, isTemporaryDefinition, tokensOf } from '../sql/sql-text.ts'
 import { partsOfBatch } from './batch-parts.ts'
 
 /** A long timeout for a migrator's first statements, which may wait for another's migration. */
@@ -109,8 +109,7 @@ export class Session<Keys extends OrmKeys | StreamKeys = OrmKeys> {
     if (readsForeignKeys(sql)) {
       return { ...noResult, columns: ['foreign_keys'], rows: [[Number(keys.setting === 'on')]] }
     }
-    const isPlain = keys.expectations()(sql) === 'on' || isRead(sql)
-    if (isPlain) return this.#db.table(sql, params, settings)
+    if (this.#isPlainWrite([{ sql }]) || isRead(sql)) return this.#db.table(sql, params, settings)
     const { hasOwnOff } = keys
     const copied = copyOf(params)
     try {
@@ -138,7 +137,7 @@ export class Session<Keys extends OrmKeys | StreamKeys = OrmKeys> {
 
   async tables(batch: readonly BatchStatement[], settings?: OperationSettings): Promise<Table[]> {
     this.foreignKeys.noteUse()
-    if (this.#expectsKeys(batch)) return await this.#db.tables(batch, settings)
+    if (this.#isPlainWrite(batch)) return await this.#db.tables(batch, settings)
     const copied = batch.map((statement) => ({ ...statement, params: copyOf(statement.params) }))
     return await this.#inTransaction(copied, (tx) => tx.tables(copied), settings)
   }
@@ -165,7 +164,16 @@ export class Session<Keys extends OrmKeys | StreamKeys = OrmKeys> {
     return await this.#inTransaction(batch, runParts, settings)
   }
 
-  /** Whether all statements expect that foreign keys are on, and so can run as a plain write. */
+  /**
+   * Whether a batch needs no transaction. A lone temporary object gets none: it would end with that
+   * transaction unnoticed, whereas a plain write refuses it.
+   */
+  #isPlainWrite(batch: readonly BatchStatement[]): boolean {
+    if (this.#expectsKeys(batch)) return true
+    return batch.length === 1 && batch.every(({ sql }) => isTemporaryDefinition(sql))
+  }
+
+  /** Whether all statements expect that foreign keys are on. */
   #expectsKeys(batch: readonly BatchStatement[]): boolean {
     const expectationOf = this.foreignKeys.expectations()
     return batch.every(({ sql }) => expectationOf(sql) === 'on' && parseForeignKeys(sql) !== 'off')

@@ -344,3 +344,17 @@ test('a write that returns too much says that it was undone', async () => {
   expect(error.message).toMatch(/it was undone: let its RETURNING return less$/)
   expect(await stored(db)).toEqual([])
 })
+
+test.each(['ON', 'OFF'])('with foreign keys %s, a temporary table needs BEGIN', async (keys) => {
+  const { db, stream } = start(`${schema}; ${insert(1)}`)
+  const [pragma, save] = [
+    `PRAGMA foreign_keys = ${keys}`,
+    'CREATE TEMP TABLE old AS SELECT * FROM t',
+  ]
+  const rebuild = `${save}; DROP TABLE t; ${schema}; INSERT INTO t SELECT a + 1 FROM old`
+  const [refused] = await stream.send({ type: 'sequence', sql: `${pragma}; ${rebuild}` })
+  expect(refused.message).toContain('create it in a transaction')
+  expect(await stored(db)).toEqual([1])
+  await stream.send({ type: 'sequence', sql: `${pragma}; BEGIN; ${rebuild}; COMMIT` })
+  expect(await stored(db)).toEqual([2])
+})

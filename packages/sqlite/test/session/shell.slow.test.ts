@@ -388,3 +388,11 @@ test('a long dump shows the line that it has reached, until its import begins', 
   expect(shown.slice(-3)).toEqual([...lines, undefined])
   expect(await rows('SELECT count(*) FROM t')).toEqual([[5]])
 })
+
+test('a script without foreign keys ends at a temporary table outside a transaction', async () => {
+  const { shell, rows } = await start(['CREATE TABLE t (a); INSERT INTO t VALUES (1)'])
+  const script =
+    'PRAGMA foreign_keys = OFF; CREATE TABLE temp.old AS SELECT * FROM t; DROP TABLE t;'
+  expect(await shell(script)).toMatchObject(failure(/create it in a transaction/))
+  expect(await rows('SELECT a FROM t')).toEqual([[1]])
+})
