@@ -108,6 +108,10 @@ describe('defineMachine', () => {
     await server.commands.price(tea, { timeoutMs: 30_000, session: true })
     await expect(server.commands.price(tea, { timeout: 1 } as never)).rejects.toThrow('timeoutMs')
     await expect(server.queries.price('tea', 'coffee' as never)).rejects.toThrow('be an object')
+    await expect(server.queries.price('tea', 5 as never)).rejects.toThrow('be an object')
+    await Promise.all([tea].map(server.commands.price as never))
+    const prices = await Promise.all(['tea'].map(server.queries.price as never))
+    expect(prices).toEqual([await server.queries.price('tea')])
     class Commands {
       clear(): void {}
     }

@@ -136,7 +136,11 @@ export class Machine<Commands, Queries> {
             throw withSubject(error, path)
           }
         }
-        callers[name] = (input: unknown, given?: QuerySettings) => paced(time, run(input, given))
+        callers[name] = (input: unknown, given?: QuerySettings, list?: unknown) => {
+          // `ids.map(queries.owner)` passes an index and the array, which are no settings.
+          const isFromArray = typeof given === 'number' && Array.isArray(list)
+          return paced(time, run(input, isFromArray ? undefined : given))
+        }
       }
     }
     return calls as unknown as MachineCalls<Commands, Queries>

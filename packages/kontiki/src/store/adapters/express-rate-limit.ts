@@ -30,12 +30,12 @@ export interface RateLimitStore {
   resetAll(): Promise<void>
 }
 
-/** The prefixes of the limiters of each store. */
-const usedPrefixes = new WeakMap<AdapterStore, Set<string>>()
+/** The window of the first limiter with each prefix, for each store. */
+const windowsByStore = new WeakMap<AdapterStore, Map<string, number>>()
 
 /**
- * Returns a store for express-rate-limit. A client's window begins with its first request. Throws
- * if another limiter of this store has the same prefix.
+ * Returns a store for express-rate-limit. A client's window begins with its first request. Limiters
+ * with the same prefix share their counters, so a limiter is refused if its window differs.
  *
  * After a change of `windowMs`, open windows keep their length. To restart them, change `prefix`.
  *
@@ -51,30 +51,30 @@ export function rateLimitStore(
   checkNames('rateLimitStore', settings, ['prefix'])
   const { prefix = 'rate-limits/' } = settings
   const counters = adapterKeys(store, prefix) as Keyspace<number>
-  const used = usedPrefixes.get(store) ?? new Set()
-  if (used.has(prefix)) {
-    const problem = `${quoted(prefix)} belongs to another limiter, whose counters this would share`
-    const remedy = 'give each its own prefix, or use one limiter for both routes'
-    throw new OptionError('prefix', `${problem}: ${remedy}`)
-  }
-  usedPrefixes.set(store, used.add(prefix))
-  return new KontikiRateLimitStore(counters, prefix)
+  const windows = windowsByStore.get(store) ?? new Map<string, number>()
+  windowsByStore.set(store, windows)
+  return new KontikiRateLimitStore(counters, prefix, windows)
 }
 
 class KontikiRateLimitStore implements RateLimitStore {
   readonly prefix: string
   readonly #counters: Keyspace<number>
+  readonly #windowsByPrefix: Map<string, number>
   #windowMs = 0
   #hasTwoWindows = false
 
-  constructor(counters: Keyspace<number>, prefix: string) {
+  constructor(counters: Keyspace<number>, prefix: string, windowsByPrefix: Map<string, number>) {
     this.#counters = counters
+    this.#windowsByPrefix = windowsByPrefix
     this.prefix = prefix
   }
 
   init({ windowMs }: { readonly windowMs: number }): void {
-    this.#hasTwoWindows ||= this.#windowMs > 0 && this.#windowMs !== Number(windowMs)
     this.#windowMs = Number(windowMs)
+    if (!(this.#windowMs > 0)) return
+    const firstMs = this.#windowsByPrefix.get(this.prefix) ?? this.#windowMs
+    this.#windowsByPrefix.set(this.prefix, firstMs)
+    this.#hasTwoWindows ||= firstMs !== this.#windowMs
   }
 
   async get(key: string): ReturnType<RateLimitStore['get']> {
@@ -88,7 +88,8 @@ class KontikiRateLimitStore implements RateLimitStore {
     if (!(this.#windowMs > 0)) throw new OptionError('windowMs', 'must be a positive number')
     if (this.#hasTwoWindows) {
       const remedy = 'call rateLimitStore for each, with its own prefix'
-      throw new OptionError('store', `serves two limiters with different windows: ${remedy}`)
+      const problem = `${quoted(this.prefix)} serves two limiters with different windows`
+      throw new OptionError('prefix', `${problem}: ${remedy}`)
     }
     const count = await this.#counters.increment(String(key), 1, { ttl: ttlFor(this.#windowMs) })
     // A counter is negative until `decrement` has undone a late refund. The library rejects that.
