@@ -3,7 +3,7 @@ import { promisify } from 'node:util'
 import { rateLimitStore } from 'kontiki/express-rate-limit'
 import { expressSessionStore, fastifySessionStore } from 'kontiki/express-session'
 import { KeyvKontiki } from 'kontiki/keyv'
-import { describe, expect, onTestFinished, test } from 'vitest'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { openCluster } from '../../src/index.ts'
 
 function open() {
@@ -69,8 +69,35 @@ describe('a session store', () => {
     expect(Object.keys((await sessions.all()) as object)).toEqual(['browser', 'minute'])
     await cluster.run(5000)
     expect([await sessions.length(), await sessions.get('browser')]).toEqual([1, null])
-    await cluster.run(60_000)
-    expect(await sessions.length()).toBe(0)
+    await cluster.run(360_000)
+    expect(await ada.get('sessions/minute')).toBeNull()
+  })
+
+  test.each([
+    ['set', 'expiry', true],
+    ['touch', 'expiry', true],
+    ['set', 'logout', false],
+    ['touch', 'logout', false],
+  ] as const)('after a %s that follows the %s, a session exists: %s', async (save, end, exists) => {
+    const { cluster, ada } = open()
+    vi.useFakeTimers({ toFake: ['Date'] })
+    onTestFinished(() => void vi.useRealTimers())
+    class Store {
+      createSession = (_request: unknown, data: object) => ({ ...data, id: 'id' })
+    }
+    const [express, sessions] = [expressSessionStore({ Store }, ada), sessionsOf(ada)]
+    await sessions.set('id', expiringIn(10_000))
+    const loaded = express.createSession({}, (await sessions.get('id')) as object)
+    vi.setSystemTime(Date.now() + 20_000)
+    await cluster.run(20_000)
+    const seen = [await sessions.get('id'), await sessions.all(), await sessions.length()]
+    expect(seen).toEqual([null, {}, 0])
+    if (end === 'logout') await sessions.destroy('id')
+    await promisify<string, object, void>(express[save])(
+      'id',
+      Object.assign(loaded, expiringIn(10_000)),
+    )
+    expect((await sessions.get('id')) !== null).toBe(exists)
   })
 
   test('extends a touched session, and keeps the changes of other requests', async () => {
@@ -245,14 +272,15 @@ describe('the store for express-rate-limit', () => {
     expect(counts).toEqual([1, 2, 3])
   })
 
-  test('refuses a second limiter that would share the counters', async () => {
+  test('accepts a prefix again with the same window, and refuses a second window', async () => {
     const { ada } = open()
-    const limiter = limiterOf(ada)
-    expect(() => rateLimitStore(ada)).toThrow('give each its own prefix')
-    limiter.init({ windowMs: 60_000 })
-    expect((await limiter.increment('client')).totalHits).toBe(1)
-    limiter.init({ windowMs: 1000 })
-    await expect(limiter.increment('client')).rejects.toThrow('two limiters')
+    const [first, again, shorter] = [limiterOf(ada), limiterOf(ada), rateLimitStore(ada)]
+    shorter.init({ windowMs: 1000 })
+    await expect(shorter.increment('client')).rejects.toThrow('two limiters')
+    await first.increment('client')
+    expect((await again.increment('client')).totalHits).toBe(2)
+    first.init({ windowMs: 1000 })
+    await expect(first.increment('client')).rejects.toThrow('two limiters')
   })
 
   test('resets only the counters of its prefix', async () => {

@@ -121,6 +121,12 @@ interface StoredSession {
 /** Lifetimes closer than this count as equal. express-session computes them from its clock. */
 const maxAgeToleranceMs = 100
 
+/**
+ * A key outlives its cookie by this time. A request that has loaded the session can then still
+ * save it, and a missing key means a logout.
+ */
+const keptAfterExpiryMs = 300_000
+
 /** The `maxAge` with which express-session has loaded each session. The request can change it. */
 const maxAgesAtLoad = new WeakMap<object, number | null | undefined>()
 
@@ -139,7 +145,8 @@ class Sessions {
   }
 
   async get(id: string): Promise<StoredSession | null> {
-    return (await this.#keys.get(id))?.value ?? null
+    const session = (await this.#keys.get(id))?.value
+    return session && this.#isValid(session) ? session : null
   }
 
   markStored(session: object): void {
@@ -148,20 +155,19 @@ class Sessions {
 
   async set(id: string, session: { readonly id?: unknown }): Promise<void> {
     const value = toPlainSession(session)
-    const leftMs = this.#remainingTtlMs(value)
-    if (!(leftMs > 0)) return await this.delete(id)
+    if (!this.#isValid(value)) return await this.delete(id)
     // A slow request must not bring its session back after a logout.
     if (this.#stored.has(session) && (session.id ?? id) === id) {
-      await this.#replace(id, leftMs, () => value)
+      await this.#replace(id, value, () => value)
       return
     }
-    await this.#keys.put(id, value, { ttl: ttlFor(leftMs) })
+    await this.#keys.put(id, value, { ttl: this.#ttlOfKey(value) })
     if (session.id === id) this.markStored(session)
   }
 
   async compareAndSet(id: string, generation: string, session: object): Promise<void> {
     const value = toPlainSession(session)
-    const isReplaced = await this.#replace(id, this.#remainingTtlMs(value), (stored) => {
+    const isReplaced = await this.#replace(id, value, (stored) => {
       return (stored.__fastifySessionMetadata?.generation ?? id) === generation ? value : null
     })
     if (isReplaced) return
@@ -172,7 +178,7 @@ class Sessions {
   async touch(id: string, session: object): Promise<void> {
     const seen = toPlainSession(session)
     const leftMs = this.#remainingTtlMs(seen)
-    await this.#replace(id, leftMs, (stored) => {
+    await this.#replace(id, seen, (stored) => {
       const value = { ...stored, cookie: seen.cookie }
       const storedAge = stored.cookie?.originalMaxAge
       const isSame = (age?: number | null) =>
@@ -188,10 +194,13 @@ class Sessions {
     })
   }
 
-  /** Updates an existing session, unless `change` returns null. Resolves with true if it wrote. */
+  /**
+   * Updates an existing session, unless `change` returns null, and gives it the lifetime of `seen`.
+   * Resolves with true if it wrote.
+   */
   async #replace(
     id: string,
-    leftMs: number,
+    seen: StoredSession,
     change: (stored: StoredSession) => StoredSession | null,
   ): Promise<boolean> {
     const changeOrThrow = (stored: StoredSession | undefined): StoredSession => {
@@ -200,7 +209,7 @@ class Sessions {
       throw skipUpdate
     }
     try {
-      await this.#keys.update(id, changeOrThrow, { ttl: ttlFor(leftMs > 0 ? leftMs : 1) ?? null })
+      await this.#keys.update(id, changeOrThrow, { ttl: this.#ttlOfKey(seen) ?? null })
       return true
     } catch (error) {
       if (error === skipUpdate) return false
@@ -214,14 +223,27 @@ class Sessions {
 
   async all(): Promise<Record<string, StoredSession>> {
     const all: [string, StoredSession][] = []
-    for await (const { key, value } of this.#keys.entries({ prefix: '' })) all.push([key, value])
+    for await (const { key, value } of this.#keys.entries({ prefix: '' })) {
+      if (this.#isValid(value)) all.push([key, value])
+    }
     return Object.fromEntries(all)
   }
 
   async count(): Promise<number> {
     let count = 0
-    for await (const _ of this.#keys.entries({ prefix: '' })) count += 1
+    for await (const { value } of this.#keys.entries({ prefix: '' })) {
+      if (this.#isValid(value)) count += 1
+    }
     return count
+  }
+
+  #isValid(session: StoredSession): boolean {
+    return this.#remainingTtlMs(session) > 0
+  }
+
+  #ttlOfKey(session: StoredSession): string | undefined {
+    if (!this.#isValid(session)) return ttlFor(1)
+    return ttlFor(this.#remainingTtlMs(session) + (session.cookie?.expires ? keptAfterExpiryMs : 0))
   }
 
   #remainingTtlMs({ cookie }: StoredSession): number {
