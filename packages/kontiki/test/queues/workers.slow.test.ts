@@ -131,16 +131,24 @@ describe('a shutdown', () => {
     expect(await queue.counts()).toEqual({ ...none, waiting: 2, done: 1 })
   })
 
-  test("costs no attempt if a handler throws on the worker's signal during grace", async () => {
+  test.each([
+    ["the reason of the worker's signal", (reason: unknown) => reason, 'waiting', 0],
+    ['an error with that cause', (cause: unknown) => new Error('aborted', { cause }), 'waiting', 0],
+    ['an error of its own', () => new Error('no receipt'), 'failed', 1],
+  ])('a handler that throws %s during grace', async (_, errorFor, state, attempt) => {
     const { ada, queue } = open()
     const stop = new AbortController()
     const { signal } = stop
-    const handle = () => untilAborted(null, { signal } as JobRun)
-    const worked = ada.queue('q').work(handle, { attempts: 1, grace: 10, signal })
+    const handle = () =>
+      untilAborted(null, { signal } as JobRun).catch(() => Promise.reject(errorFor(signal.reason)))
+    const errors: unknown[] = []
+    const onError = (error: unknown) => void errors.push(error)
+    const worked = ada.queue('q').work(handle, { attempts: 1, grace: 10, signal, onError })
     await queue.get((await queue.add(null, { id: 'a' })).id, { wait: 1 })
     stop.abort()
     await worked
-    expect(await queue.get('a')).toMatchObject({ state: 'waiting', attempt: 0 })
+    expect(await queue.get('a')).toMatchObject({ state, attempt })
+    expect(errors).toHaveLength(attempt)
   })
 
   test('ends during an outage', async () => {

@@ -174,10 +174,15 @@ export class Attempt {
       return { kind: 'done', result, changes: run.changes }
     } catch (error) {
       if (isA(RetryLater, error)) return { kind: 'returned', error }
-      // Do not count the attempt if the worker is stopping: the abort may have caused the error.
-      const isExcused = this.#stopSignal.aborted && !isA(PermanentError, error)
-      return this.#interruption ?? { kind: isExcused ? 'returned' : 'failed', error }
+      return this.#interruption ?? { kind: this.#isStop(error) ? 'returned' : 'failed', error }
     }
+  }
+
+  /** Whether the worker's signal has caused an error. A handler can use it in place of its own. */
+  #isStop(error: unknown): boolean {
+    const { aborted, reason } = this.#stopSignal
+    if (!aborted || isA(PermanentError, error)) return false
+    return error === reason || (isA(Error, error) && error.cause === reason)
   }
 
   #createJobRun({ id, name, attempt, fencingToken, updateProgress }: RunFacts): JobRun {
