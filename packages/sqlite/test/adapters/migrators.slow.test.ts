@@ -189,3 +189,27 @@ test.each([
   await kysely.sql.raw(removeBob).execute(builder)
   expect([error, (await db.all('SELECT * FROM notes')).length]).toEqual([undefined, left])
 })
+
+test("the OFF of Drizzle's migration covers all its rebuilds, and no other migration", async () => {
+  const { db } = new Copy({
+    migrations: [
+      `CREATE TABLE notes (id INTEGER PRIMARY KEY, total);
+      CREATE TABLE orders (id INTEGER PRIMARY KEY, total);
+      CREATE TABLE items (orderId REFERENCES orders ON DELETE CASCADE);
+      INSERT INTO orders VALUES (1, 1.5); INSERT INTO items VALUES (1)`,
+    ],
+  })
+  const rebuild = (table: string) => `
+    CREATE TABLE \`__new_${table}\` (id INTEGER PRIMARY KEY, total INTEGER);
+    INSERT INTO \`__new_${table}\` SELECT id, total * 100 FROM \`${table}\`;
+    DROP TABLE \`${table}\`;
+    ALTER TABLE \`__new_${table}\` RENAME TO \`${table}\`;`
+  const first = `PRAGMA foreign_keys=OFF; ${rebuild('notes')} PRAGMA foreign_keys=ON;`
+  const refill = `DROP TABLE orders; CREATE TABLE orders (id INTEGER PRIMARY KEY, total);
+    INSERT INTO orders VALUES (1, 7)`
+  for (const scripts of [[first, rebuild('orders')], [first + refill]])
+    await expect(migrateDrizzle(db, ...scripts)).rejects.toThrow('has other rows')
+  await migrateDrizzle(db, first + rebuild('orders'))
+  const joined = await db.all('SELECT total FROM items JOIN orders ON id = orderId')
+  expect(joined).toEqual([{ total: 150 }])
+})

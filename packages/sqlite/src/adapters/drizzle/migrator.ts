@@ -9,6 +9,7 @@ import {
   migratorTimeout,
   transactionControl,
 } from '../../session/session.ts'
+import { droppedTable, renamedTo } from '../../sql/dropped-table.ts'
 import { kindOf, refusal } from '../../sql/errors.ts'
 import { foreignKeysOff, foreignKeysOn, parseForeignKeys } from '../../sql/pragma.ts'
 import { statementsOf } from '../../sql/sql-text.ts'
@@ -35,7 +36,7 @@ export async function migrateDrizzle(
   const runNext = (count: number): Promise<void> =>
     db.transaction(async (tx) => {
       for (const { sql, hash, folderMillis } of (await pending(tx)).slice(0, count)) {
-        for (const statement of [keys, ...sql.flatMap(statementsToRun)]) {
+        for (const statement of [keys, ...withOffForRebuilds(sql.flatMap(statementsToRun))]) {
           // SQLite would ignore the ON, because the migration is a transaction.
           if (!hasKeysOff || parseForeignKeys(statement) !== 'on') await tx.exec(statement)
         }
@@ -84,5 +85,22 @@ function statementsToRun(script: string): string[] {
   return statementsOf(script).filter((sql) => {
     const control = transactionControl(sql)
     return control !== 'begin' && control !== 'commit'
+  })
+}
+
+/**
+ * Makes a migration's OFF cover all its rebuilds. Drizzle Kit writes one OFF for all of them, but
+ * puts the ON after the first.
+ */
+function withOffForRebuilds(statements: readonly string[]): string[] {
+  let hasOff = false
+  let isOnAgain = false
+  return statements.flatMap((sql, at) => {
+    const setting = parseForeignKeys(sql)
+    hasOff ||= setting === 'off'
+    if (setting !== null) isOnAgain = hasOff && setting === 'on'
+    const dropped = isOnAgain ? droppedTable(sql) : null
+    const isRebuild = dropped !== null && dropped === renamedTo(statements[at + 1] ?? '')
+    return isRebuild ? [foreignKeysOff, sql, foreignKeysOn] : sql
   })
 }
