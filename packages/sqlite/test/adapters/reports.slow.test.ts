@@ -89,6 +89,19 @@ test.each([
   }
 })
 
+test('with an explicit format, Prisma writes dates to a table that has the other', async () => {
+  const table = 'CREATE TABLE Tag (id INTEGER PRIMARY KEY, at DATETIME DEFAULT CURRENT_TIMESTAMP)'
+  const { db } = new Copy({ migrations: [`${table}; INSERT INTO Tag (id) VALUES (1)`] })
+  const adapter = await prismaAdapter(db, { timestampFormat: 'unixepoch-ms' }).connect()
+  const args = ['2030-01-01T00:00:00.000Z']
+  const run = (sql: string) =>
+    adapter.executeRaw({ sql, args, argTypes: [{ scalarType: 'datetime' }] })
+  for (const filter of ['`t0`.`at` >= ?', 'at = ?', 'at NOT IN (?)'])
+    await expect(run(`DELETE FROM Tag AS t0 WHERE ${filter}`)).rejects.toThrow('are strings')
+  expect(await run('INSERT INTO `main`.`Tag` (`at`) VALUES (?) RETURNING `at` AS `at`')).toBe(1)
+  expect(await run('UPDATE `Tag` SET `at` = ? WHERE `Tag`.`id` = 1 RETURNING `at`')).toBe(1)
+})
+
 test("Prisma's first transaction does not wait for the formats of the dates", async () => {
   const tables = Array.from({ length: 120 }, (_, i) => `CREATE TABLE t${i} (at DATETIME)`)
   const { db } = new Copy({ migrations: [`${tables.join(';')}; INSERT INTO t110 VALUES (5)`] })

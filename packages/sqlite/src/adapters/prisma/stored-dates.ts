@@ -1,11 +1,12 @@
 /**
- * Refuses to use a date with a table whose dates have the other format. SQLite sorts every number
- * before every string, so a filter would match the wrong rows.
+ * Refuses to compare a date with stored dates of the other format. SQLite sorts every number before
+ * every string, so the filter would match the wrong rows. Unless the program has chosen a format,
+ * such a table accepts no date at all, because the default is then likely to be wrong.
  */
 import { quotedName } from '../../engine/driver.ts'
 import type { Table } from '../../engine/values.ts'
 import { refusal } from '../../sql/errors.ts'
-import { tokensOf } from '../../sql/sql-text.ts'
+import { type Token, tokensOf } from '../../sql/sql-text.ts'
 import type { PrismaAdapterSettings, PrismaQuery } from './values.ts'
 
 type Format = PrismaAdapterSettings['timestampFormat']
@@ -22,11 +23,13 @@ const dateColumnsQuery = `SELECT t.name, c.name FROM sqlite_schema t, pragma_tab
 /** Matches the table and the column of each range filter, as Prisma writes it. */
 const rangeFilters = /`[^`]+`\.`[^`]+`(?= [<>]=? \?)/g
 
+const comparison = /^([<>=!]+|between|in|not)$/
+
 export class StoredDates {
   readonly #read: (sql: string) => Promise<Table>
   readonly #format: Format
-  /** The names of the tables with the other format, in lower case. */
-  readonly #refusedTables = new Set<string>()
+  /** The tables with the other format, and their columns that have it, in lower case. */
+  readonly #refusedTables = new Map<string, string[]>()
   /** The columns with the other format in tables with both, as `rangeFilters` matches them. */
   readonly #refusedColumns = new Set<string>()
   #hasDates = false
@@ -66,7 +69,11 @@ export class StoredDates {
       const remedy = `convert them to the format ${this.#format}, and restart`
       throw refusal(`a range filter on ${column}`, `some stored dates are ${found}; ${remedy}`)
     }
-    const table = tokensOf(sql).find(({ name }) => this.#refusedTables.has(name))?.name
+    const tokens = tokensOf(sql)
+    const table = tokens.find(({ name }) => {
+      const columns = this.#refusedTables.get(name)
+      return columns !== undefined && (this.#format === undefined || filtersBy(tokens, columns))
+    })?.name
     if (table === undefined) return
     const remedy = `pass timestampFormat: '${format}' to prismaAdapter, or convert them and restart`
     throw refusal(`a date for the table ${table}`, `its stored dates are ${found}; ${remedy}`)
@@ -98,11 +105,22 @@ export class StoredDates {
     this.#hasDates ||= withOwn.length + withOther.length > 0
     // A table can have both formats, as after a default of SQL. Then the setting decides.
     const isDecided = withOwn.length > 0 && this.#format !== undefined
-    for (const column of withOther) {
-      if (isDecided) this.#refusedColumns.add(`\`${table}\`.\`${column}\``.toLowerCase())
-      else this.#refusedTables.add(table.toLowerCase())
+    if (isDecided) {
+      for (const column of withOther)
+        this.#refusedColumns.add(`\`${table}\`.\`${column}\``.toLowerCase())
+    } else if (withOther.length > 0) {
+      const columns = withOther.map((column) => column.toLowerCase())
+      this.#refusedTables.set(table.toLowerCase(), columns)
     }
   }
+}
+
+/** Whether a condition compares one of these columns. The `=` of an earlier SET assigns. */
+function filtersBy(tokens: readonly Token[], columns: readonly string[]): boolean {
+  const start = tokens.findIndex(({ text }) => /^(where|having|join)$/.test(text))
+  if (start === -1) return false
+  const comparesAt = (at: number): boolean => comparison.test(tokens[at]?.text ?? '')
+  return tokens.some(({ name }, at) => at > start && columns.includes(name) && comparesAt(at + 1))
 }
 
 /** Selects `position`, and two texts with a 1 for each column that has numbers, or strings. */

@@ -8,9 +8,9 @@ import { typedResultMark } from '../../sql/sql-text.ts'
 /** The last argument of `prismaAdapter`. */
 export interface PrismaAdapterSettings extends AdapterSettings {
   /**
-   * How dates are stored. A file from Prisma 6 or earlier needs `unixepoch-ms`. A date is refused
-   * for a table whose first 10,000 rows have the other format. If they have both, setting this
-   * allows all but the range filters on the affected columns. Default: `iso8601`.
+   * How dates are stored. A file from Prisma 6 or earlier needs `unixepoch-ms`. If the first
+   * 10,000 rows of a table have dates of the other format, a filter that would miss them is
+   * refused. Without this setting, so is any other date for that table. Default: `iso8601`.
    */
   readonly timestampFormat?: 'iso8601' | 'unixepoch-ms' | undefined
 }
