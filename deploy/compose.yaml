@@ -39,7 +39,7 @@ services:
   # `kontiki` would not do: it leads to any server, even to one that cannot serve. Only the
   # connections from the proxy to the servers have TLS, so do not publish its port.
   kontiki-sql:
-    image: haproxy:lts
+    image: haproxy:3.2
     profiles: [sql]
     restart: unless-stopped
     environment:
