@@ -86,3 +86,17 @@ test('elsewhere, double quotes enclose a name', async () => {
   expect(found).toEqual([{ author: 1 }])
   await expect(orm('authors').whereRaw('name LIKE "%ada"')).rejects.toThrow('no such column')
 })
+
+test('commit() of Knex 3.0 resolves after a commit, and rejects after a failed one', async () => {
+  const { oldKnex } = await loadLibraries()
+  const orm = oldKnex(knexConfig(new Copy({ migrations: [schema] }).db, oldKnex))
+  onTestFinished(() => orm.destroy())
+  const addPost = async (author: number) => {
+    const trx = await orm.transaction()
+    await trx('posts').insert({ author })
+    await trx.commit()
+  }
+  await addPost(1)
+  await expect(addPost(2)).rejects.toThrow(/foreign key/i)
+  expect(await orm('posts').pluck('author')).toEqual([1])
+})
