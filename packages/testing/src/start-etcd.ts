@@ -1,6 +1,7 @@
 /** `startEtcd`: a server with etcd's API, for the tests of programs that use etcd. */
 import { serveEtcd } from '@kontiki/server/internal/etcd/index.js'
 import { closeOnError } from 'kontiki/internal/api/runtime/index.js'
+import { warnOfError } from 'kontiki/internal/api/settings/index.js'
 import { openStoreMember } from 'kontiki/internal/store/open-store/index.js'
 
 /** Settings of `startEtcd`. */
@@ -45,7 +46,7 @@ export async function startEtcd({ port: wanted = 0 }: TestEtcdSettings = {}): Pr
   const serving = serveEtcd(member, {
     clients: [{ host: '127.0.0.1', port: wanted }],
     onReady: () => onReady(),
-    onError: (error) => process.emitWarning(error instanceof Error ? error : String(error)),
+    onError: warnOfError,
   })
   const port = await closeOnError(member, () => serving)
   await ready

@@ -19,4 +19,4 @@ export {
   type ServerList,
 } from './servers.ts'
 export { identifyingSettings, parseSettings, parseValues } from './table.ts'
-export { pick, quoted, warnOfIgnored, warnOnce } from './warnings.ts'
+export { pick, quoted, warnOfError, warnOfIgnored, warnOnce } from './warnings.ts'

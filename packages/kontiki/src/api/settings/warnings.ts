@@ -1,6 +1,7 @@
 /** Process warnings about conditions that harm no data. */
 import { inspect } from 'node:util'
 import { onFailedAssertion } from '../../base/assert.ts'
+import { plainText } from '../../base/options.ts'
 import { printable } from '../../base/printable.ts'
 
 /** The number of warnings that are remembered. Beyond it, earlier warnings can be repeated. */
@@ -13,7 +14,24 @@ export function warnOnce(code: string, text: string, subject: string = text): vo
   if (emittedWarnings.has(subject)) return
   if (emittedWarnings.size >= rememberedWarningsMax) emittedWarnings.clear()
   emittedWarnings.add(subject)
-  process.emitWarning(text, { type: 'KontikiWarning', code })
+  emitWarning(text, { type: 'KontikiWarning', code })
+}
+
+/** Emits an error as a process warning. Listeners get the error itself, unless it needs escapes. */
+export function warnOfError(error: unknown): void {
+  const text = plainText(error)
+  if (!(error instanceof Error)) emitWarning(text)
+  else if (printable(text) === text) process.emitWarning(error)
+  else {
+    const { name, message, code } = error as NodeJS.ErrnoException
+    const details = { type: printable(plainText(name)), code: code && printable(plainText(code)) }
+    emitWarning(plainText(message), details)
+  }
+}
+
+/** Escapes the text, because a user's input in it could forge lines of the log. */
+function emitWarning(text: string, details?: NodeJS.EmitWarningOptions): void {
+  process.emitWarning(printable(text), details)
 }
 
 // Background work ignores its errors, and a server answers a failed query like any bad request.

@@ -3,6 +3,7 @@
  *
  * @module kontiki/express-session
  */
+import { warnOfError } from '../../api/settings/index.ts'
 import { checkNames, OptionError } from '../../base/options.ts'
 import { type Keyspace, parseTtl } from '../keys/index.ts'
 import { type AdapterStore, adapterKeys, ttlFor } from './adapter-keys.ts'
@@ -265,5 +266,5 @@ function passToCallback(result: Promise<unknown>, callback: Callback = warnOfFai
 }
 
 function warnOfFailure(error: Error | null): void {
-  if (error !== null) process.emitWarning(error)
+  if (error !== null) warnOfError(error)
 }

@@ -6,7 +6,7 @@
 
 import { onAbort, withAnySignal } from '../../api/calls/index.ts'
 import { withoutRequestSpans, withRequestSpans } from '../../api/runtime/index.ts'
-import { quoted } from '../../api/settings/index.ts'
+import { quoted, warnOfError } from '../../api/settings/index.ts'
 import { KontikiError, withSubject } from '../../base/errors.ts'
 import { checkCount } from '../../base/options.ts'
 import { jsonCodec } from '../../consensus/state-machine/index.ts'
@@ -133,12 +133,12 @@ export class PeriodicTask {
     name: string,
     schedule: Schedule,
     task: (slot: Slot) => unknown,
-    { onError: report = warn, attempts = 1, timeLimit }: EverySettings,
+    { onError: report = warnOfError, attempts = 1, timeLimit }: EverySettings,
   ) {
     checkCount('attempts', attempts)
     // An `onError` that rejects must not crash the process.
     const onError = (error: unknown): void => {
-      Promise.resolve(withRequestSpans(() => report(error))).catch(warn)
+      Promise.resolve(withRequestSpans(() => report(error))).catch(warnOfError)
     }
     const timeLimitMs = timeLimit === undefined ? null : secondsOf('timeLimit', timeLimit) * 1000
     this.#connection = connection
@@ -387,8 +387,4 @@ export class PeriodicTask {
 /** Releases the lock. That aborts the run's signal, which stops any work left running. */
 function releaseLock(held: HeldLocks): void {
   void held.lease.close()
-}
-
-function warn(error: unknown): void {
-  process.emitWarning(error instanceof Error ? error : String(error))
 }
