@@ -1,5 +1,8 @@
-/** Backups of a running server, as a stream of bytes. */
+/** Backups of a running server, as a stream of bytes and as a file. */
 import { createHash } from 'node:crypto'
+import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { afterEach, expect, test, vi } from 'vitest'
 import type { BackupHeader } from '../../src/api/open-client/backup.ts'
 import { type Admin, defineMachine, openAdmin, openServer } from '../../src/index.ts'
@@ -41,6 +44,23 @@ test('a backup has all completed changes, and ends with a checksum', async () =>
   expect(header).toMatchObject({ format: 'kontiki backup 1', server: 'a', isStore: false })
   const snapshot = content.subarray(end, end + header.size).toString()
   for (const note of ['one', 'two', 'three']) expect(snapshot).toContain(`"${note}"`)
+})
+
+test('a file is replaced only by a complete backup, and only if it is one', async () => {
+  const { server, admin } = await openNotes()
+  const folder = mkdtempSync(join(tmpdir(), 'kontiki-backup-'))
+  closing.push(async () => rmSync(folder, { recursive: true }))
+  const file = join(folder, 'notes.backup')
+  await admin.backup(file)
+  const first = readFileSync(file)
+  await server.commands.add('later')
+  const fail = () => JSON.parse('interrupted')
+  await expect(admin.backup(file, { onProgress: fail })).rejects.toThrow('interrupted')
+  expect([readdirSync(folder), readFileSync(file)]).toEqual([['notes.backup'], first])
+  await admin.backup(file)
+  expect(readFileSync(file, 'latin1')).toContain('"later"')
+  writeFileSync(file, 'notes')
+  await expect(admin.backup(file)).rejects.toMatchObject({ code: 'REFUSED' })
 })
 
 test('a backup continues when the server takes a newer snapshot', async () => {

@@ -202,7 +202,7 @@ test('an administrator', async () => {
     ),
     ...settingsOf(
       { signal: 'signal', onProgress: 'function' },
-      { backup: (bad) => admin.backup(bad).next() },
+      { backup: (bad) => admin.backup(bad as object).next() },
     ),
     ['addServer id', 'text', (id) => admin.addServer(id, address)],
     ['addServer address', 'text', (at) => admin.addServer('b', at)],

@@ -1,9 +1,8 @@
 /** `kontiki backup` copies a running cluster into a file. */
-import { open, rm } from 'node:fs/promises'
+import { stat } from 'node:fs/promises'
 import { Command } from 'commander'
 import { type Admin, openAdmin } from 'kontiki'
 import { isOutOfSpace, noSpaceText, sizeText } from 'kontiki/internal/base/space.js'
-import { renameDurably, syncFile } from 'kontiki/internal/cluster/disk/index.js'
 import {
   accessSettings,
   addressList,
@@ -12,8 +11,6 @@ import {
 } from '../cli/arguments.ts'
 import { complain, systemReason } from '../cli/errors.ts'
 import { interruption } from '../cli/signals.ts'
-import { isBackupFile } from './backup-file.ts'
-import { newPartialPath, requireReplaceable } from './output-file.ts'
 
 export function backupCommand(): Command {
   return withClusterOptions(new Command('backup'))
@@ -45,39 +42,20 @@ async function backup(file: string, given: ClusterFlags): Promise<void> {
 /** Interval between two lines of progress. Most backups are complete before the first. */
 const progressIntervalMs = 2000
 
-/** Writes a backup and returns its size. The file gets its final name once it is durable. */
+/** Writes a backup, shows its progress, and returns its size. */
 async function writeBackup(file: string, admin: Admin, signal: AbortSignal): Promise<number> {
-  await requireReplaceable(file, { name: 'a file of kontiki backup', matches: isBackupFile })
-  const partial = newPartialPath(file)
   let shownAt = performance.now()
   let totalBytes = 0
-  const writing = <Result>(action: () => Promise<Result>): Promise<Result> =>
-    action().catch((error) => {
-      if (isOutOfSpace(error)) throw new Error(noSpaceText(file, 'the backup', totalBytes))
-      throw new Error(`cannot write ${file}: ${systemReason(error)}`)
-    })
   const onProgress = (bytes: number, total: number): void => {
     totalBytes = total
     if (performance.now() < shownAt + progressIntervalMs) return
     shownAt = performance.now()
     complain('kontiki backup', `${sizeText(bytes)} of ${sizeText(total)}`)
   }
-  const output = await writing(() => open(partial, 'w', 0o600))
-  let size = 0
-  try {
-    try {
-      for await (const part of admin.backup({ signal, onProgress })) {
-        await writing(() => output.writeFile(part))
-        size += part.length
-      }
-      await writing(() => syncFile(output))
-    } finally {
-      await output.close()
-    }
-    await writing(() => renameDurably(partial, file))
-  } catch (error) {
-    await rm(partial, { force: true })
-    throw error
-  }
-  return size
+  await admin.backup(file, { signal, onProgress }).catch((error) => {
+    if (!('syscall' in error)) throw error
+    if (isOutOfSpace(error)) throw new Error(noSpaceText(file, 'the backup', totalBytes))
+    throw new Error(`cannot write ${file}: ${systemReason(error)}`)
+  })
+  return (await stat(file)).size
 }

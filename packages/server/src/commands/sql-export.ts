@@ -15,12 +15,15 @@ import {
   replaceDatabase,
 } from '@kontiki/sqlite/internal'
 import { isOutOfSpace, noSpaceText, sizeText } from 'kontiki/internal/base/space.js'
-import { syncPath } from 'kontiki/internal/cluster/disk/index.js'
+import {
+  newPartialPath,
+  requireReplaceable,
+  syncPath,
+} from 'kontiki/internal/cluster/disk/index.js'
 import { complain, systemReason } from '../cli/errors.ts'
 import { printSql, showProgress } from '../cli/output.ts'
 import { interruptible } from '../cli/signals.ts'
 import { isSqliteFile } from './backup-databases.ts'
-import { newPartialPath, requireReplaceable } from './output-file.ts'
 import { copiesMax, copyDatabase, type ExportRun, type ExportSource } from './sql-export-copy.ts'
 import type { ExportRequest } from './sql-export-request.ts'
 

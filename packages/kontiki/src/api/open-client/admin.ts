@@ -51,6 +51,7 @@ import {
 } from '../settings/index.ts'
 import { type BackupSettings, takeBackup } from './backup.ts'
 import { type ClusterLocation, ClusterLocator } from './discovering-client.ts'
+import { saveBackup } from './save-backup.ts'
 
 /** The settings of `openAdmin`. */
 export interface AdminSettings extends ClusterLocation {
@@ -145,14 +146,19 @@ export interface Admin {
    */
   takeSnapshot(id: ServerId, settings?: OperationSettings): Promise<SnapshotAnswer>
   /**
-   * Reads a consistent copy of the state, with every change that was completed before this call.
-   * The cluster continues to work. `kontiki restore` creates a new cluster from the bytes.
+   * Saves a consistent copy of the state, with every change that was completed before this call.
+   * The cluster continues to work. `kontiki restore` creates a new cluster from the file.
+   *
+   * An earlier backup at the path is replaced only when the new one is complete and durable. Any
+   * other file there is refused.
    *
    * @example
    * ```ts
-   * await pipeline(admin.backup(), createWriteStream('seats.backup', { mode: 0o600 }))
+   * await admin.backup('seats.backup')
    * ```
    */
+  backup(file: string, settings?: BackupSettings): Promise<void>
+  /** Returns the bytes of a backup, as for an upload. They are read only while you iterate. */
   backup(settings?: BackupSettings): AsyncGenerator<Uint8Array, void>
   /** Closes the connections. Operations in progress fail with the code `CLOSED`. */
   close(): Promise<void>
@@ -305,7 +311,20 @@ export class ClusterAdmin implements Admin {
     return requestSnapshot(this.#core, address, deadline)
   }
 
-  backup(settings: BackupSettings = {}): AsyncGenerator<Uint8Array, void> {
+  backup(file: string, settings?: BackupSettings): Promise<void>
+  backup(settings?: BackupSettings): AsyncGenerator<Uint8Array, void>
+  backup(
+    first?: string | BackupSettings,
+    settings?: BackupSettings,
+  ): Promise<void> | AsyncGenerator<Uint8Array, void> {
+    return typeof first === 'string' ? this.#saveBackup(first, settings) : this.#readBackup(first)
+  }
+
+  async #saveBackup(file: string, settings?: BackupSettings): Promise<void> {
+    await saveBackup(file, this.#readBackup(settings))
+  }
+
+  #readBackup(settings: BackupSettings = {}): AsyncGenerator<Uint8Array, void> {
     const known = knownOptions('backup', settings, ['signal', 'onProgress'])
     checkSignal(known.signal)
     checkFunction('onProgress', known.onProgress ?? undefined)

@@ -19,6 +19,7 @@ export { incompleteName, isIncomplete, requireComplete } from './incomplete-dire
 export { connectToLock, lockSockets } from './lock-socket.ts'
 export { freeBytesIn, later, NodeDisk, ReadOnlyDisk } from './node-disk.ts'
 export type { Durability } from './node-file.ts'
+export { newPartialPath, requireReplaceable } from './output-file.ts'
 export { closeToOthers } from './permissions.ts'
 export { withDescriptors } from './spare-descriptors.ts'
 export { cgroupBytes, hasCode, isWindows } from './system.ts'

@@ -1,8 +1,9 @@
-/** The file that a command writes. It has a temporary name until it is complete. */
+/** The file that a backup or an export writes. It has a temporary name until it is complete. */
 import { randomBytes } from 'node:crypto'
 import { stat } from 'node:fs/promises'
 import { basename, dirname } from 'node:path'
-import { removeAbandoned } from 'kontiki/internal/cluster/disk/index.js'
+import { KontikiError } from '../../base/errors.ts'
+import { removeAbandoned } from './abandoned-files.ts'
 
 /** Returns a new temporary path beside `file`, and removes those that earlier runs have left. */
 export function newPartialPath(file: string): string {
@@ -11,7 +12,7 @@ export function newPartialPath(file: string): string {
   return `${file}.${process.pid}.${randomBytes(4).toString('hex')}.part`
 }
 
-/** A kind of file that a command writes, and so may replace. */
+/** A kind of file that the caller writes, and so may replace. */
 interface FileKind {
   readonly name: string
   matches(file: string): boolean | Promise<boolean>
@@ -21,13 +22,17 @@ interface FileKind {
 export async function requireReplaceable(file: string, kind: FileKind): Promise<void> {
   const existing = await stat(file).catch(() => null)
   if (existing === null) return
-  if (existing.isDirectory()) throw new Error(`${file} is a directory; name a file in it`)
+  if (existing.isDirectory()) throw refusal(`${file} is a directory; name a file in it`)
   // Exclude /dev/stdout and the like, which are links to a regular file if output is redirected.
   if (!existing.isFile() || /^\/dev\/(std(out|err)$|fd\/)/.test(file)) {
-    throw new Error(`${file} is not a regular file; save the backup in one, and copy that`)
+    throw refusal(`${file} is not a regular file; save the backup in one, and copy that`)
   }
   if (existing.size === 0 || (await kind.matches(file))) return
-  throw new Error(`${file} exists, and is not ${kind.name}; name another file`)
+  throw refusal(`${file} exists, and is not ${kind.name}; name another file`)
+}
+
+function refusal(problem: string): KontikiError {
+  return new KontikiError('REFUSED', 'notApplied', problem)
 }
 
 /**
