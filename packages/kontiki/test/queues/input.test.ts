@@ -51,12 +51,6 @@ test('a bad call is refused, and changes nothing', async () => {
   expect(await contentsOf(eve)).toEqual({})
 })
 
-test('a time that looks like milliseconds is refused', async () => {
-  const { queue } = open()
-  await expect(queue.add(1, { delay: 60_000 })).rejects.toThrow('delay needs a unit')
-  expect(() => queue.work(() => {}, { backoff: 5000 })).toThrow('backoff needs a unit')
-})
-
 test('odd names, ids and values within the limits are kept apart and unchanged', async () => {
   const { cluster, ada, eve } = open()
   const ids = ['a', 'a/b', '/', '%2F', '\0', '\ufeffa', '\uffff', '😀', 'é'.repeat(128)]

@@ -93,7 +93,6 @@ test("a job's own backoff overrides the function", async () => {
 test.each<[string, () => unknown]>([
   ['is not valid JSON', () => JSON.parse('x')],
   ['it is -1', () => -1],
-  ['2000 is ambiguous', () => 2000],
   ['not a promise', () => Promise.reject(new Error('late'))],
 ])('a function that fails with "%s" is reported, and the default applies', async (text, fail) => {
   const errors = [expect.stringContaining(text)]

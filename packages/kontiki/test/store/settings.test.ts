@@ -119,25 +119,17 @@ test.each<[string, (store: MemberStore, time: number | string) => unknown]>([
   ],
   ['delay', (store, delay) => store.queue('q').add(1, { delay })],
   ['keep', (store, keep) => store.queue('q', { keep })],
-])('%s asks for the unit of a number that looks like milliseconds', async (_, call) => {
+])('%s accepts a number that is a multiple of 1000', async (_, call) => {
   const store = await open()
-  for (const time of [60_000, 900_000, '900000']) {
-    await expect(async () => call(store, time)).rejects.toThrow(`write '${time}ms'`)
-  }
-  expect(store.server.status().machine.keys).toBe(0)
-  for (const time of [60, 3600, 86_400, 432_000, '60000s', '60000ms']) await call(store, time)
+  for (const time of [3000, 60_000, '900000']) await call(store, time)
 })
 
-test('hours in milliseconds need a unit, and the usual days in seconds do not', async () => {
+test('a number is seconds, whatever its value', async () => {
   const store = await open()
-  const hours = Array.from({ length: 48 }, (_, at) => (at + 1) * 3_600_000)
-  for (const ttl of [90_000, ...hours]) {
-    await expect(store.put('k', 1, { ttl })).rejects.toThrow(`write '${ttl}ms'`)
-  }
-  for (const days of [30, 90, 100, 180, 365]) {
-    await store.put('k', 1, { ttl: days * 86_400 })
+  for (const ttl of [2999, 3000, 90_000, 3_600_000]) {
+    await store.put('k', 1, { ttl })
     const { expiresAt } = (await store.get('k')) ?? {}
-    expect((Number(expiresAt) - Date.now()) / 86_400_000).toBeCloseTo(days)
+    expect((Number(expiresAt) - Date.now()) / 1000).toBeCloseTo(ttl, -2)
   }
 })
 

@@ -9,7 +9,6 @@ import { KontikiError } from '../../base/errors.ts'
 import { OptionError, plainText } from '../../base/options.ts'
 import { parseDuration } from '../../base/quantities.ts'
 import {
-  checkUnit,
   isTemporary,
   keyCleanupTimeoutMs,
   type Lease,
@@ -103,7 +102,6 @@ export async function acquire(
 
 function waitMsOf(wait: LockSettings['wait'] = true): number {
   if (typeof wait === 'boolean') return wait ? Infinity : 0
-  checkUnit('wait', wait)
   const ms = typeof wait === 'number' ? wait * 1000 : parseDuration(plainText(wait), 1000)
   if (ms !== null && ms >= 0 && (ms <= timerMsMax || ms === Infinity)) return ms
   const forms = "must be true, false, seconds, or a text such as '500ms', up to 24 days"

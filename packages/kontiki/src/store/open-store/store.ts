@@ -26,7 +26,7 @@ import { pick } from '../../api/settings/index.ts'
 import { knownOptions, OptionError } from '../../base/options.ts'
 import type { Codec } from '../../consensus/state-machine/index.ts'
 import { Channel, Outbox } from '../channels/index.ts'
-import { checkUnit, type Lease, type StoreConnection, withRetry } from '../connection/index.ts'
+import { type Lease, type StoreConnection, withRetry } from '../connection/index.ts'
 import { Keyspace, optional, transactionPartsOf } from '../keys/index.ts'
 import { Election, type LockHandle, type LockSettings, runLocked } from '../locks/index.ts'
 import { Queue, QueueContext, type QueueSettings } from '../queues/index.ts'
@@ -223,7 +223,6 @@ export class Store<Value = unknown> extends Keyspace<Value> {
       'timeLimit',
     ])
     const { signal, onError } = known
-    checkUnit('interval', interval)
     const schedule = scheduleOf(interval, known.timeZone)
     checkFunction('task', task ?? null)
     checkSignal(signal)

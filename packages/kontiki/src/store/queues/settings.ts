@@ -12,7 +12,7 @@ import { KontikiError } from '../../base/errors.ts'
 import { checkCount, checkNames, checkSwitch, OptionError, shown } from '../../base/options.ts'
 import { parseDuration } from '../../base/quantities.ts'
 import { jsonCodec } from '../../consensus/state-machine/index.ts'
-import { checkUnit, secondsOf } from '../connection/index.ts'
+import { secondsOf } from '../connection/index.ts'
 import type { StoreCondition, StoreOperation } from '../keys/index.ts'
 import type { JobState } from './jobs.ts'
 import type { JobPriority, JobRecord } from './layout.ts'
@@ -183,10 +183,7 @@ const defaultBackoffSeconds = 5
 export function millisecondsOf(option: string, given: unknown): number {
   const text = typeof given === 'string' ? given : ''
   const ms = typeof given === 'number' ? given * 1000 : parseDuration(text, 1000)
-  if (ms !== null && ms >= 0 && ms <= daysMax * 86_400_000) {
-    checkUnit(option, given)
-    return Math.ceil(ms)
-  }
+  if (ms !== null && ms >= 0 && ms <= daysMax * 86_400_000) return Math.ceil(ms)
   const forms = "must be seconds, or a text such as '500ms', '5m' or '1h'"
   throw new OptionError(option, `${forms}, from 0 to ${daysMax} days; it is ${quoted(given)}`)
 }

@@ -3,7 +3,7 @@ import { Cron } from 'croner'
 import { quoted } from '../../api/settings/index.ts'
 import { OptionError } from '../../base/options.ts'
 import { parseDuration } from '../../base/quantities.ts'
-import { durationDaysMax, parseSeconds } from '../connection/index.ts'
+import { durationDaysMax, secondsOf } from '../connection/index.ts'
 
 /** All times are milliseconds since 1970. */
 export interface Schedule {
@@ -31,7 +31,7 @@ const zoneOffsetStepMs = 15 * 60_000
 export function scheduleOf(given: number | string, timeZone?: string): Schedule {
   const isCron = typeof given === 'string' && /^\s*@|\*|(\S+\s+){4}\S/.test(given.slice(0, 100))
   if (isCron && parseDuration(given, 1) === null) return cronScheduleOf(given, timeZone)
-  const intervalMs = parseSeconds('interval', given, durationDaysMax) * 1000
+  const intervalMs = secondsOf('interval', given, durationDaysMax) * 1000
   if ((timeZone ?? 'UTC') !== 'UTC' && zoneOffsetStepMs % intervalMs !== 0) {
     const remedy = "use a cron expression such as '0 0 * * *', or leave the zone out"
     throw new OptionError('timeZone', `does not apply to intervals, which follow UTC: ${remedy}`)
