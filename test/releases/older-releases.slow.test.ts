@@ -14,10 +14,12 @@ import { Program, Workplace } from '../harness/running.ts'
 import { waitFor } from '../harness/waiting.ts'
 import { installRelease, lastRelease as recordedRelease } from './libraries.ts'
 
-const remedy = `runs Kontiki 0.9.0, which cannot work with ${releaseVersion}; upgrade all members`
+/** The last release works beside this one, and the current code does not. */
+const olderRelease = `0.${Number(lastRelease.split('.')[1]) - 1}.0`
+const remedy = `runs Kontiki ${olderRelease}, which cannot work with ${releaseVersion}; upgrade all members`
 
 function lowerVersion(code: string): string {
-  const lowered = code.replace(/(releaseVersion = )["'][^"']+["']/, '$1"0.9.0"')
+  const lowered = code.replace(/(releaseVersion = )["'][^"']+["']/, `$1"${olderRelease}"`)
   expect(lowered).not.toBe(code)
   return lowered
 }
