@@ -25,7 +25,12 @@ import {
   type Inspection,
   inspectDirectory,
 } from 'kontiki/internal/consensus/storage/index.js'
-import { decodeStoreCommand, decodeTransactions } from 'kontiki/internal/store/machine/index.js'
+import {
+  decodeStoreCommand,
+  decodeTransactions,
+  splitPrincipal,
+} from 'kontiki/internal/store/machine/index.js'
+import { splitMachineName } from 'kontiki/internal/store/open-store/index.js'
 import { wholeNumber } from '../cli/arguments.ts'
 import { complain, systemReason } from '../cli/errors.ts'
 import { printLines } from '../cli/output.ts'
@@ -210,8 +215,8 @@ function snapshotJson({ lastIndex, lastTerm, size, configuration }: Snapshot): o
 }
 
 /*
- * Log entries as JSON, decoded by their kind. A command is decoded as a store command if possible,
- * and is otherwise shown as bytes.
+ * Log entries as JSON, decoded by their kind. A command is decoded as one for the store or for an
+ * additional state machine if possible, and is otherwise shown as bytes.
  */
 
 export function entryJson(entry: Entry): object {
@@ -249,6 +254,12 @@ function sessionJson(bytes: Uint8Array): object {
 }
 
 function commandJson(bytes: Uint8Array): unknown {
+  const [by, rest] = splitPrincipal(bytes)
+  const [machine, request] = splitMachineName(rest)
+  if (machine !== '') {
+    const user = by.kind === 'user' && { user: by.name }
+    return { kind: 'machine', machine, ...user, command: bytesJson(request) }
+  }
   const transactions = decodeTransactions(bytes)?.map(commandJson)
   if (transactions !== undefined) return { kind: 'transactions', transactions }
   const command = decodeStoreCommand(bytes)

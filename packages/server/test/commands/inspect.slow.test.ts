@@ -1,8 +1,14 @@
 /** `kontiki inspect` and `kontiki diff` with undamaged and damaged data directories. */
 import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { defineMachine, openStore } from 'kontiki'
 import type { Entry } from 'kontiki/internal/consensus/raft/index.js'
-import { encodeStoreRequest, encodeTransactions } from 'kontiki/internal/store/machine/index.js'
+import {
+  encodeStoreRequest,
+  encodeTransactions,
+  PrincipalPrefix,
+} from 'kontiki/internal/store/machine/index.js'
+import { machinePrefix } from 'kontiki/internal/store/open-store/index.js'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { type Ended, Workplace } from '../../../../test/harness/running.ts'
 import { compareLogs } from '../../src/commands/diff.ts'
@@ -72,6 +78,32 @@ describe('inspect', () => {
     expect(entryJson({ index: 1, term: 1, kind: 'command', command })).toMatchObject({
       command: { kind: 'transactions', transactions: [transaction, transaction] },
     })
+  })
+
+  test('shows the command of an additional state machine as text, with its user', () => {
+    const text = '[5,"AAAA","bid",{"bidder":"ada@example.com"}]'
+    const routed = Buffer.concat([machinePrefix('lots'), Buffer.from(text)])
+    const ada = new PrincipalPrefix({ kind: 'user', name: 'ada', passwordRevision: 1 })
+    const jsonOf = (command: Uint8Array) =>
+      entryJson({ index: 1, term: 1, kind: 'command', command })
+    const command = { kind: 'machine', machine: 'lots', command: { text } }
+    expect(jsonOf(routed)).toHaveProperty('command', command)
+    expect(jsonOf(ada.before(routed))).toHaveProperty('command', { ...command, user: 'ada' })
+  })
+
+  test("escapes the control characters in a state machine's command", async () => {
+    const bid = 'a\x1b[2J\u009b\u202e'
+    const lots = defineMachine({
+      version: 1,
+      state: () => null,
+      commands: { bid(_, __: string) {} },
+    })
+    const store = await openStore({ dataDir: join(workplace.folder, 'a'), machines: { lots } })
+    await store.machines.lots.commands.bid(bid).finally(() => store.close())
+    const { stdout } = await workplace.run(['inspect', 'a', '--entries'])
+    expect(stdout).not.toMatch(/(?!\n)[\p{Cc}\p{Bidi_Control}]/u)
+    const line = stdout.split('\n').findLast((one) => one.includes('"machine":"lots"')) ?? ''
+    expect(JSON.parse(JSON.parse(line).session.command.command.text)).toContain(bid)
   })
 
   test('prints entries as JSON, each kind decoded', async () => {

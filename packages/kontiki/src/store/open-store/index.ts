@@ -28,5 +28,5 @@ export {
   storeServerSettings,
 } from './open-store.ts'
 export { Store } from './store.ts'
-export { machinePrefix, StoreRouter } from './store-router.ts'
+export { machinePrefix, StoreRouter, splitMachineName } from './store-router.ts'
 export { hasAdditionalMachines } from './stored-machines.ts'

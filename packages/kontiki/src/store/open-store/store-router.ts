@@ -274,7 +274,7 @@ function qualifiedNames(machine: string, names: readonly string[] = []): string[
 }
 
 /** Splits a request into the name of its additional state machine, or '', and the rest. */
-function splitMachineName(bytes: Uint8Array): readonly [string, Uint8Array] {
+export function splitMachineName(bytes: Uint8Array): readonly [string, Uint8Array] {
   if (bytes[0] !== machineMark) return ['', noBytes]
   const reader = new ByteReader(bytes.subarray(1))
   const name = reader.text()
