@@ -14,9 +14,13 @@ export const disputeReportId = 'dispute'
  */
 export const uncompared = '?'
 
+export function isDisputed(dispute: string): boolean {
+  return dispute !== '' && dispute !== uncompared
+}
+
 /** Throws during a dispute. Kontiki's own queries pass, since they compare the copies. */
 export function checkUndisputed(dispute: string, sql: string): void {
-  if (dispute === '' || dispute === uncompared || /\bFROM _kontiki_/.test(sql)) return
+  if (!isDisputed(dispute) || /\bFROM _kontiki_/.test(sql)) return
   throw new SqlError(
     'DIVERGED',
     `the database refuses all statements, because the rows of its members differ: ${dispute}; a ` +

@@ -34,12 +34,15 @@ test('a dispute refuses each statement, also after a restart, until it ends', as
   const refusal = { code: 'DIVERGED', message: expect.stringContaining('a against b') }
   await copy.propose(['report', disputeReportId, 'a', 'a against b', '[]'])
   for (const call of calls) await expect(call()).rejects.toMatchObject(refusal)
+  expect(copy.file.describe()).toHaveProperty('dispute', 'a against b')
   await copy.propose(['report', disputeReportId, 'a', '', '[]'])
   for (const call of calls) await call()
   expect(await copy.rows(slowQuery)).toEqual([[5]])
+  expect(copy.file.describe()).not.toHaveProperty('dispute')
   await copy.propose(['report', disputeReportId, 'a', 'a against b', '[]'])
   await copy.file.close()
   const restarted = new SimulatedCopy(definition, folder)
+  expect(restarted.file.describe()).toHaveProperty('dispute', 'a against b')
   await expect(restarted.db.get('SELECT 1')).rejects.toMatchObject(refusal)
 })
 
@@ -66,7 +69,7 @@ test('a query that has waited for the confirmation of a failure is refused too',
 
 test.each([
   ['new', '', null],
-  ['upgraded from the last release', uncompared, [revision6]],
+  ['upgraded from 0.10.0', uncompared, [revision6]],
   ['upgraded from an older one', uncompared, [revision6, 'revision-5', 'revision-4']],
 ])('a database that is %s begins with the dispute "%s"', async (_, dispute, missing) => {
   const copy = new SimulatedCopy()
@@ -76,6 +79,8 @@ test.each([
   copy.features = all
   await copy.write(insert)
   expect([copy.file.dispute(), await copy.rows(slowQuery)]).toEqual([dispute, [[1]]])
+  await copy.propose(['report', 'run', 'a', 'sum', '[]'])
+  expect(copy.file.describe()).not.toHaveProperty('dispute')
 })
 
 /**

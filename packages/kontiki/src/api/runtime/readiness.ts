@@ -58,7 +58,13 @@ export const closeSteps: WeakMap<object, CloseStep> = new WeakMap()
  * show the reason to any caller, so it must contain no path and no data.
  */
 export function whyUnhealthy(status: ServerStatus): string | null {
-  return whyOutOfService(status) ?? whyReplayIsPending(status)
+  return whyOutOfService(status) ?? whyReplayIsPending(status) ?? whyDatabaseRefuses(status)
+}
+
+function whyDatabaseRefuses({ machine }: ServerStatus): string | null {
+  const key = Object.keys(machine).find((name) => /(^|\.)dispute$/.test(name))
+  if (key === undefined || machine.onDisk !== true) return null
+  return `a database refuses all statements, because its members differ: ${machine[key]}`
 }
 
 function whyOutOfService(status: ServerStatus): string | null {
