@@ -42,10 +42,10 @@ test('the first large write of a new cluster works while a member is down', asyn
   expect(await cluster.db.all('SELECT n FROM t')).toEqual([{ n: 3e6 }])
 })
 
-/** Returns numbers that differ between members, but not between the two runs of a trial. */
-function differingAfterTrial(): () => number {
-  let calls = 0
-  return () => (new Error().stack?.includes('procedure-trial') ? 0 : calls++)
+/** Returns numbers that differ between members, but not between the two runs on one member. */
+function differingBetweenMembers(): () => number {
+  let runs = 0
+  return () => (new Error().stack?.includes('procedure-trial') ? 0 : Math.floor(runs++ / 2))
 }
 
 test('a procedure is refused if two runs differ, but may change its own values', async () => {
@@ -69,8 +69,8 @@ test('a procedure is refused if two runs differ, but may change its own values',
   await cluster.settle()
 })
 
-test('a procedure that is not deterministic is found', async () => {
-  await expect(run(1, differingAfterTrial())).rejects.toMatchObject({ name: 'ClusterError' })
+test('a procedure that differs only between the members is found', async () => {
+  await expect(run(1, differingBetweenMembers())).rejects.toMatchObject({ name: 'ClusterError' })
 })
 
 test("the time and the random numbers of a procedure are its entry's", async () => {
@@ -159,7 +159,7 @@ test('a store with a database runs locks and transactions, twice alike', async (
 })
 
 test('a procedure in a store that is not deterministic is found', async () => {
-  const next = differingAfterTrial()
+  const next = differingBetweenMembers()
   const add = (tx: Transaction): void => void tx.run('INSERT INTO t (n) VALUES (?)', [next()])
   const machines = { db: defineDatabase({ migrations, procedures: { add: { 1: add } } }) }
   await using cluster = openCluster(3, { store: true, machines })
