@@ -1,7 +1,7 @@
 /**
  * Protects a transaction from a program that does not await its statements, such as one written for
  * a synchronous driver. The transaction waits for them. It fails if the program has missed an
- * error, or may have taken a promise for its result.
+ * error. If it writes, it also fails if the program may have taken a promise for its result.
  */
 import { type CallClock, sleep } from 'kontiki/internal/api/calls/index.js'
 import type { Runtime } from '../engine/runtime.ts'
@@ -19,6 +19,7 @@ const { nextTick } = process
 
 export class UnawaitedStatements {
   readonly #clock: CallClock
+  readonly #onMistake: (error: SqlError) => void
   /** The statements that run, or that `check` must examine. The others would only hold memory. */
   readonly #statements = new Set<StatementUse>()
   readonly #unhandled = new UnhandledErrors()
@@ -30,8 +31,10 @@ export class UnawaitedStatements {
   #isEndless = false
   #isClosed = false
 
-  constructor(clock: CallClock) {
+  /** `onMistake` throws the error if the transaction writes, and so could commit past a check. */
+  constructor(clock: CallClock, onMistake: (error: SqlError) => void) {
     this.#clock = clock
+    this.#onMistake = onMistake
   }
 
   readonly #count = (): number => this.#startedCount
@@ -105,8 +108,9 @@ export class UnawaitedStatements {
       await nextTurn(this.#clock)
     }
     for (const use of this.#statements) {
-      if (use.mayBeMistaken)
-        throw unawaitedError(`may have taken the promise of ${use.name} for its result`)
+      if (!use.mayBeMistaken) continue
+      this.#onMistake(unawaitedError(`may have taken the promise of ${use.name} for its result`))
+      break
     }
     for (const { isAwaited, settled } of this.#statements) {
       if (!isAwaited && settled !== null && 'error' in settled) throw settled.error

@@ -101,11 +101,6 @@ const wrongPrograms: Record<string, Program> = {
     const row = find(9)
     return { row, result: row && (await add(2, 30)) }
   },
-  'counts rows, and returns them': async ({ list }) => {
-    const rows = list()
-    if (rows.length > 0) throw new Error('there are rows')
-    return rows
-  },
   'counts rows, and awaits them later': async ({ add, list }) => {
     const rows = list()
     if (!rows.length) await add(2, 30)
@@ -143,10 +138,9 @@ const wrongPrograms: Record<string, Program> = {
   'branches on a column': ({ add, find }) => void (find(1).balance > 50 || add(2, 30)),
   'branches on a counter': ({ add }) => void (add(9, -30).changes === 0 || add(2, 30)),
   'writes if a row exists': ({ add, find }) => void (find(9) && add(2, 30)),
-  'writes if a row is missing': ({ add, find }) => void (find(9) || add(2, 30)),
   'branches on a column, and returns its statement': ({ add, find }) => {
     const row = find(1)
-    if (row.balance > 50) add(2, 30)
+    if (!(row.balance > 50)) add(2, 30)
     return row
   },
   'binds a column, and awaits its statement later': async ({ find, set }) => {
@@ -179,6 +173,13 @@ describe.each(Object.entries(runners))('in %s', (_name, run) => {
     const error: Untyped = await run(db, program).catch((thrown) => thrown)
     expect((error?.cause ?? error)?.code).toBe('SQLITE_CONSTRAINT_CHECK')
     expect(await balancesOf(db)).toEqual(unchanged)
+  })
+
+  test('a callback that only reads can leave a query unused', async () => {
+    await run(open(), async ({ find, list }) => {
+      const [account, others] = [find(9), list()]
+      return (await account) && (await others)
+    })
   })
 
   test('the error names the query, and its remedy works', async () => {
@@ -276,6 +277,8 @@ test('a raw query of Drizzle that has never run fails the transaction', async ()
     tx.run(addSql(2, 30))
   })
   await expect(half).rejects.toThrow('has not awaited a query')
+  const none = drizzleOn(db).transaction((tx: Untyped) => void tx.run(addSql(2, 30)))
+  await expect(none).rejects.toThrow('has not awaited a query')
   await drizzleOn(db).transaction((tx: Untyped) => tx.run(addSql(2, 1)))
   expect(await balancesOf(db)).toEqual([100, 101])
 })
@@ -293,6 +296,24 @@ test("Drizzle's findFirst must be awaited", async () => {
   await payIfFound(async (query) => [await query.prepare().execute()])
   expect(await balancesOf(db)).toEqual([100, 160])
 })
+
+test.each<[string, (tx: Untyped) => unknown]>([
+  ['a started query', (tx) => void ofDrizzle(tx).find(9)],
+  ['a lazy query', (tx) => void tx.get('SELECT 1')],
+])(
+  '%s that a nested callback leaves unused fails only a transaction that writes',
+  async (_, read) => {
+    const db = open()
+    const transact = (writes: boolean) =>
+      drizzleOn(db).transaction(async (tx: Untyped) => {
+        await tx.transaction(async (nested: Untyped) => read(nested))
+        if (writes) await ofDrizzle(tx).add(2, 30)
+      })
+    await transact(false)
+    await expect(transact(true)).rejects.toThrow('await each')
+    expect(await balancesOf(db)).toEqual(unchanged)
+  },
+)
 
 test('synchronous nested transactions of Drizzle keep their place among statements', async () => {
   const db = open()

@@ -15,6 +15,7 @@ function recording(sent: string[], commit = async (): Promise<void> => {}): Driz
         sent.push(sql.replace('kontiki_', ''))
         return { columns: [sql], rows: [params], changes: 0, lastInsertRowid: 0 } as Table
       },
+      hasWritten: () => true,
       commit: () => commit().then(() => void sent.push('commit')),
       rollback: async () => void sent.push('rollback'),
     }

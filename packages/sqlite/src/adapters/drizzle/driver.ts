@@ -4,6 +4,7 @@ import type { BaseSQLiteDatabase } from 'drizzle-orm/sqlite-core'
 import type { drizzle as openProxy, SqliteRemoteDatabase } from 'drizzle-orm/sqlite-proxy'
 import { createPacer } from 'kontiki/internal/api/runtime/index.js'
 import type { Database } from '../../client/database.ts'
+import { hasWritten } from '../../client/transaction.ts'
 import type { SqlValue, Table } from '../../engine/values.ts'
 import { type AdapterSettings, adapterSettings, bind, rowObjects } from '../../session/binding.ts'
 import {
@@ -68,7 +69,7 @@ export function openDrizzle<Schema extends Record<string, unknown>>(
     transaction: DrizzleTransaction,
     outer?: DrizzleCallback,
   ): typeof orm.transaction => {
-    const callback = new DrizzleCallback(session.clock, outer)
+    const callback = new DrizzleCallback(session.clock, transaction.hasWritten, outer)
     const execute = paced(async (sql, params) =>
       callback.inOrder(async () => transaction.table(...bind(sql, params, nativeValues))),
     )
@@ -125,6 +126,7 @@ function newTransaction(session: Session): DrizzleTransaction {
       await session.outerWrites.followEnd(transaction, how, tx[how]())
     return {
       table: (sql, params) => tx.table(sql, params),
+      hasWritten: () => hasWritten(tx),
       commit: () => end('commit'),
       rollback: () => end('rollback'),
     }

@@ -5,7 +5,7 @@
 import { isAsyncFunction } from 'node:util/types'
 import type { CallClock } from 'kontiki/internal/api/calls/index.js'
 import { UnawaitedStatements, unawaitedError } from '../../client/unawaited-statements.ts'
-import { refusal } from '../../sql/errors.ts'
+import { refusal, type SqlError } from '../../sql/errors.ts'
 import { isRead } from '../../sql/sql-text.ts'
 
 const statementMethods = ['run', 'all', 'get', 'values'] as const
@@ -20,6 +20,12 @@ type LazyQuery = Partial<Record<(typeof useMethods)[number], () => unknown>>
 
 interface RawQuery extends LazyQuery {
   getQuery(): { readonly sql: string }
+}
+
+interface UnusedQuery {
+  readonly isOnlyRead: () => boolean
+  /** Whether the program has treated it as a promise, as RxJS does before it subscribes. */
+  isRecognized: boolean
 }
 
 type Finder = Record<'findFirst' | 'findMany', (...all: unknown[]) => LazyQuery>
@@ -38,8 +44,11 @@ let startedInCall: Set<unknown> | null = null
 export class DrizzleCallback {
   readonly #statements: UnawaitedStatements
   readonly #outer: DrizzleCallback | undefined
-  /** The lazy queries that are unused so far, each with a test of whether it had to run. */
-  readonly #unusedQueries = new Map<LazyQuery, () => boolean>()
+  readonly #hasWritten: () => boolean
+  /** The lazy queries that are unused so far. */
+  readonly #unusedQueries = new Map<LazyQuery, UnusedQuery>()
+  /** A possible mistake of a nested callback, which counts once the transaction has written. */
+  #nestedMistake: SqlError | null = null
   /** Whether a callback that is not `async` is on the stack. */
   #isInSynchronousCall = false
   /** Resolves after the synchronous nested transactions that this call has begun so far. */
@@ -50,8 +59,9 @@ export class DrizzleCallback {
   #hasOverlap = false
   #hasUndoneOverlap = false
 
-  constructor(clock: CallClock, outer?: DrizzleCallback) {
-    this.#statements = new UnawaitedStatements(clock)
+  constructor(clock: CallClock, hasWritten: () => boolean, outer?: DrizzleCallback) {
+    this.#statements = new UnawaitedStatements(clock, (mistake) => this.#noteMistake(mistake))
+    this.#hasWritten = hasWritten
     this.#outer = outer
   }
 
@@ -65,14 +75,28 @@ export class DrizzleCallback {
       // A returned query builder runs only now, and must not overtake the waiting statements.
       if (!(returned instanceof Promise)) await this.#nestedEnded
       const result = await this.#statements.afterCallback(returned)
-      if ([...this.#unusedQueries.values()].some((wasNeeded) => wasNeeded()))
-        throw unawaitedError('has not awaited a query, which therefore has not run')
+      this.#checkUnusedQueries()
+      if (this.#nestedMistake !== null) this.#noteMistake(this.#nestedMistake)
       if (!this.#hasUndoneOverlap) return result
       const problem = 'the rollback of a nested transaction has undone statements of the outer one'
       throw refusal('the commit', `${problem}; await each nested transaction before you go on`)
     } finally {
       this.#statements.close()
     }
+  }
+
+  #checkUnusedQueries(): void {
+    const problem = 'has not awaited a query, which therefore has not run'
+    for (const { isOnlyRead, isRecognized } of this.#unusedQueries.values()) {
+      if (!isOnlyRead()) throw unawaitedError(problem)
+      if (!isRecognized) this.#noteMistake(unawaitedError(problem))
+    }
+  }
+
+  /** Throws if the transaction has written. An outer callback may still do that later. */
+  #noteMistake(mistake: SqlError): void {
+    if (this.#hasWritten()) throw mistake
+    if (this.#outer !== undefined) this.#outer.#nestedMistake ??= mistake
   }
 
   /** Starts a statement. A synchronous callback expects its nested transactions to have ended. */
@@ -163,15 +187,14 @@ export class DrizzleCallback {
     })
   }
 
-  /** A read may stay unused once it has been treated as a promise, as RxJS does at first. */
   #watchLazy<Query extends LazyQuery>(query: Query, isOnlyRead: () => boolean): Query {
-    let isRecognized = false
+    const unused: UnusedQuery = { isOnlyRead, isRecognized: false }
     const then = Reflect.get(query, 'then')
     const get = (): unknown => {
-      isRecognized = true
+      unused.isRecognized = true
       return then
     }
-    this.#unusedQueries.set(query, () => !isRecognized || !isOnlyRead())
+    this.#unusedQueries.set(query, unused)
     for (const name of useMethods) {
       const method = query[name]
       if (method === undefined) continue
