@@ -197,9 +197,9 @@ export class Session<Keys extends OrmKeys | StreamKeys = OrmKeys> {
   ): Promise<Result> {
     const all = { ...this.#settings, ...settings }
     const applyKeys = this.#captureKeys()
-    // To the program, this is a plain write, which must not survive its callback's rollback.
+    // To the program, this is a plain write, so it waits without taking the write lock.
     if (this.outerWrites.isInCallback && !batch.every(({ sql }) => isRead(sql)))
-      await this.outerWrites.awaitCommit(all)
+      await this.outerWrites.add()?.wait(all)
     return await this.#db.transaction((tx) => applyKeys(tx).then(() => work(tx)), all)
   }
 }

@@ -4,11 +4,16 @@ import { EventEmitter, once } from 'node:events'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { openStore } from 'kontiki'
 import { beforeAll, describe, expect, test } from 'vitest'
-import { defineDatabase, type InteractiveTransaction, openDatabase } from '../../src/index.ts'
+import {
+  type Database,
+  defineDatabase,
+  type InteractiveTransaction,
+  openDatabase,
+} from '../../src/index.ts'
 import { addSql, balancesOf, open, openCopy, unchanged } from '../client/unawaited.ts'
 import { newFolder } from '../copy.ts'
 import { loadLibraries, type Untyped } from '../orm-libraries.ts'
-import { allSubjects } from './subjects.ts'
+import { allSubjects, type Subject } from './subjects.ts'
 
 let libraries: Untyped
 
@@ -23,38 +28,57 @@ const withCallbacks = Object.entries(allSubjects).filter(
 
 const textOf = (error: Untyped) => `${error?.message} ${error?.cause?.message}`
 
+const outerWrites: Record<string, (orm: Subject, db: Database) => Promise<unknown>> = {
+  'a write on the outer object': (orm) => orm.all(addSql(1, 1)),
+  'a write on db': (_, db) => db.run(addSql(1, 1)),
+  'a second transaction': (orm) => orm.transaction((own) => own.all(addSql(1, 1))),
+}
+
 describe.each(withCallbacks)('with %s', (_, openSubject) => {
-  test('an awaited write on the outer object, or on db, is refused', async () => {
-    const db = open()
-    const orm = await openSubject(libraries, db, { holdMs: 1 })
-    for (const write of [
-      () => orm.all(addSql(1, -30)),
-      () => orm.transaction((inner) => inner.all(addSql(1, -30))),
-      () => db.run(addSql(1, -30)),
-    ]) {
-      const failed = orm.transaction((tx) => tx.all(addSql(2, 30)).then(write))
+  describe.each(Object.entries(outerWrites))('%s', (_, write) => {
+    test.each([
+      ['commits', 'commit', [101, 130]],
+      ['throws', 'declined', [101, 100]],
+      ['conflicts', 'conflict', [101, 107]],
+      ['pauses', 'commit', [101, 130]],
+    ])('runs once after a transaction that %s', async (course, outcome, balances) => {
+      const { db, clock } = openCopy()
+      const orm = await openSubject(libraries, db, {})
+      const inAnotherRequest = AsyncResource.bind(() => db.run(addSql(2, 7)))
+      const writes: Promise<unknown>[] = []
+      const ended = orm.transaction(async (tx) => {
+        await tx.all('SELECT balance FROM accounts WHERE id = 2')
+        await tx.all(addSql(2, 30))
+        writes.push(write(orm, db).then(() => 'stored', textOf))
+        await clock.sleep(course === 'pauses' ? 4000 : 100)
+        expect(await balancesOf(db)).toEqual(unchanged)
+        if (course === 'conflicts') await inAnotherRequest()
+        if (course === 'throws') throw new Error('declined')
+      })
+      const isConflict = (error: Untyped) => /conflict|another write/i.test(textOf(error))
+      const describeError = (error: Untyped) => (isConflict(error) ? 'conflict' : error.message)
+      expect(await ended.then(() => 'commit', describeError)).toBe(outcome)
+      expect(await Promise.all(writes)).toEqual(['stored'])
+      expect(await balancesOf(db)).toEqual(balances)
+    })
+
+    test('is refused if the callback awaits it, and both change nothing', async () => {
+      const db = open()
+      const orm = await openSubject(libraries, db, {})
+      const failed = orm.transaction((tx) => tx.all(addSql(2, 30)).then(() => write(orm, db)))
       expect(await failed.catch(textOf)).toContain('a write outside the transaction')
       expect(await balancesOf(db)).toEqual(unchanged)
-    }
+    })
   })
 
-  test("a write with the callback's context runs after a commit, and only then", async () => {
-    const { db, clock } = openCopy()
+  test('a callback can await a second transaction that only reads', async () => {
+    const db = open()
     const orm = await openSubject(libraries, db, {})
-    const writes: Promise<unknown>[] = []
-    const run = (end: () => void) =>
-      orm.transaction(async (tx) => {
-        await tx.all(addSql(2, 30))
-        writes.push(orm.all(addSql(1, 1)).then(() => 'stored', textOf))
-        await clock.sleep(100)
-        end()
-      })
-    await expect(run(() => JSON.parse('declined'))).rejects.toThrow('declined')
-    expect(await writes[0]).toContain('AsyncResource.bind')
-    expect(await balancesOf(db)).toEqual(unchanged)
-    await run(() => {})
-    expect(await writes[1]).toBe('stored')
-    expect(await balancesOf(db)).toEqual([101, 130])
+    await orm.transaction(async (tx) => {
+      await tx.all(addSql(2, 30))
+      await orm.transaction((own) => own.all('SELECT * FROM accounts'))
+    })
+    expect(await balancesOf(db)).toEqual([100, 130])
   })
 
   test('a write that is not awaited outlasts a pause, and a busy transaction', async () => {
@@ -64,33 +88,34 @@ describe.each(withCallbacks)('with %s', (_, openSubject) => {
     await orm.transaction(async (tx) => {
       for (let item = 0; item < 20; item++) {
         await tx.all(addSql(2, 1))
-        writes.push(orm.all(addSql(1, 1)).then(() => 'stored', textOf))
+        for (const write of Object.values(outerWrites))
+          writes.push(write(orm, db).then(() => 'stored', textOf))
         await clock.sleep(item === 0 ? 3000 : 1500)
       }
     })
-    expect(await Promise.all(writes)).toEqual(Array(20).fill('stored'))
-    expect(await balancesOf(db)).toEqual([120, 120])
+    expect(await Promise.all(writes)).toEqual(Array(60).fill('stored'))
+    expect(await balancesOf(db)).toEqual([160, 120])
   })
 
-  test.each([
-    ['commit', 'stored', [400, 100]],
-    ['rollback', 'a write outside', unchanged],
-  ])('hundreds of waiting writes delay no read, and follow a %s', async (end, result, balances) => {
-    const db = open()
-    const orm = await openSubject(libraries, db, {})
-    const writes: Promise<unknown>[] = []
-    const ended = orm.transaction(async (tx) => {
-      await tx.all(addSql(2, 0))
-      for (let item = 0; item < 300; item++) {
-        writes.push(orm.all(addSql(1, 1)).then(() => 'stored', textOf))
-        await orm.all('SELECT * FROM accounts')
-      }
-      if (end === 'rollback') throw new Error('rollback')
-    })
-    expect(await ended.then(() => 'commit', textOf)).toContain(end)
-    expect(await Promise.all(writes)).toEqual(Array(300).fill(expect.stringContaining(result)))
-    expect(await balancesOf(db)).toEqual(balances)
-  })
+  test.each(['commit', 'rollback'])(
+    'hundreds of waiting writes delay no read, and follow a %s',
+    async (end) => {
+      const db = open()
+      const orm = await openSubject(libraries, db, {})
+      const writes: Promise<unknown>[] = []
+      const ended = orm.transaction(async (tx) => {
+        await tx.all(addSql(2, 0))
+        for (let item = 0; item < 300; item++) {
+          writes.push(orm.all(addSql(1, 1)).then(() => 'stored', textOf))
+          await orm.all('SELECT * FROM accounts')
+        }
+        if (end === 'rollback') throw new Error('rollback')
+      })
+      expect(await ended.then(() => 'commit', textOf)).toContain(end)
+      expect(await Promise.all(writes)).toEqual(Array(300).fill('stored'))
+      expect(await balancesOf(db)).toEqual([400, 100])
+    },
+  )
 
   test('a refusal that the callback catches does not fail the transaction', async () => {
     const db = open()
@@ -129,9 +154,9 @@ const orms = withCallbacks.filter(([name]) => name !== 'db.transaction')
 
 describe.each(orms)('with the pragmas of %s', (_, openSubject) => {
   test.each([
-    ['commit', 'stored', [101, 130]],
-    ['rollback', 'a write outside', unchanged],
-  ])('without foreign keys, a write follows a %s too', async (end, result, balances) => {
+    ['commit', [101, 130]],
+    ['rollback', [101, 100]],
+  ])('without foreign keys, a write follows a %s too', async (end, balances) => {
     const { db, clock } = openCopy()
     const orm = await openSubject(libraries, db, {})
     await orm.all('PRAGMA foreign_keys = OFF')
@@ -144,24 +169,49 @@ describe.each(orms)('with the pragmas of %s', (_, openSubject) => {
       if (end === 'rollback') throw new Error('rollback')
     })
     expect(await ended.then(() => 'commit', textOf)).toContain(end)
-    expect(await write).toContain(result)
+    expect(await write).toBe('stored')
     expect(await balancesOf(db)).toEqual(balances)
   })
 })
 
-test('a write is refused if the commit fails, so that a retry does not repeat it', async () => {
-  const db = open()
+test.each<[string, number, (db: Database) => Promise<unknown>]>([
+  ['a write', 1, (db) => db.run(addSql(1, 1))],
+  ['a refused write', 2, (db) => db.run(addSql(1, 1), [], { timeoutMs: 10 })],
+  ['a transaction that reads', 2, (db) => db.transaction((own) => own.get('SELECT 1'))],
+])('after a conflict, a callback that has started %s has %i runs', async (_, runCount, start) => {
+  const { db, clock } = openCopy()
   const inAnotherRequest = AsyncResource.bind(() => db.run(addSql(2, 1)))
-  const writes: Promise<unknown>[] = []
+  const started: Promise<unknown>[] = []
   const callback = async (tx: InteractiveTransaction) => {
     await tx.get('SELECT balance FROM accounts WHERE id = 2')
     await tx.run(addSql(1, 10))
-    if (writes.length === 0) await inAnotherRequest()
-    writes.push(db.run(addSql(1, 1)).then(() => 'stored', textOf))
+    started.push(start(db).catch(textOf))
+    await clock.sleep(1000)
+    if (started.length === 1) await inAnotherRequest()
   }
-  await db.transaction(callback, { holdMs: 1 })
-  expect(await Promise.all(writes)).toEqual([expect.stringContaining('is refused'), 'stored'])
-  expect(await balancesOf(db)).toEqual([111, 101])
+  const outcome = await db.transaction(callback, { holdMs: 1 }).then(() => 'commit', textOf)
+  expect(outcome).toContain(runCount === 1 ? 'was not run again' : 'commit')
+  expect(await Promise.all(started)).toHaveLength(runCount)
+  expect(await balancesOf(db)).toEqual([runCount === 1 ? 101 : 110, 101])
+})
+
+test('second transactions that have waited for a pause get different rowids', async () => {
+  const { db, clock } = openCopy()
+  const insert = async (tx: InteractiveTransaction) =>
+    (await tx.run('INSERT INTO accounts (balance) VALUES (0)')).lastInsertRowid
+  const insertWithoutRetry = async () => {
+    const own = await db.begin()
+    const id = await insert(own)
+    await own.commit()
+    return id
+  }
+  const ids: Promise<unknown>[] = []
+  await db.transaction(async (tx) => {
+    for (let item = 0; item < 3; item++) ids.push(insertWithoutRetry())
+    await clock.sleep(4000)
+    await insert(tx)
+  })
+  expect((await Promise.all(ids)).sort()).toEqual([4, 5, 6])
 })
 
 test.each([
@@ -253,24 +303,24 @@ test.each([
   ['a raw UPDATE', (orm: Untyped) => orm.raw(addSql(1, 1))],
   ['a raw WITH', (orm: Untyped) => orm.raw(`WITH one AS (SELECT 1) ${addSql(1, 1)}`)],
   ['a truncate', (orm: Untyped) => orm('accounts').truncate()],
-])("%s is not stored after a rollback, however many wait for Knex's pool", async (_, write) => {
+])("%s takes no place in Knex's pool while it waits", async (_, write) => {
   const db = open()
   const { orm } = allSubjects.Knex(libraries, db)
   const writes: Promise<unknown>[] = []
   const failed = orm.transaction(async (trx: Untyped) => {
     for (let item = 0; item < 300; item++) writes.push(write(orm).then(() => 'stored', textOf))
     await trx.raw(addSql(2, 30))
+    expect(await orm('accounts').pluck('balance')).toEqual(unchanged)
     throw new Error('declined')
   })
   await expect(failed).rejects.toThrow('declined')
-  expect(await Promise.all(writes)).toEqual(Array(300).fill(expect.stringContaining('is refused')))
-  expect(await balancesOf(db)).toEqual(unchanged)
+  expect(await Promise.all(writes)).toEqual(Array(300).fill('stored'))
 })
 
 test.each([
   ['an error', () => JSON.parse('declined')],
   ['a rollback', (trx: Untyped) => trx.rollback(new Error('declined'))],
-])("a write on Knex's outer object just before %s is refused", async (_, fail) => {
+])("a write on Knex's outer object just before %s is stored", async (_, fail) => {
   const db = open()
   const { orm } = allSubjects.Knex(libraries, db)
   const writes: Promise<unknown>[] = []
@@ -281,8 +331,8 @@ test.each([
   const afterStatement = (trx: Untyped) => trx.raw(addSql(2, 30)).then(() => writeAndFail(trx))
   for (const callback of [writeAndFail, afterStatement])
     await expect(orm.transaction(callback)).rejects.toThrow('declined')
-  expect(await Promise.all(writes)).toEqual(Array(2).fill(expect.stringContaining('is refused')))
-  expect(await balancesOf(db)).toEqual(unchanged)
+  expect(await Promise.all(writes)).toEqual(['stored', 'stored'])
+  expect(await balancesOf(db)).toEqual([102, 100])
 })
 
 test('a waiting write of Knex stores the values that it had when it began', async () => {
@@ -394,7 +444,7 @@ test("a query that begins with WITH does not wait for the commit of Knex's callb
   expect(await orm.transaction(() => orm.raw(sql).then())).toEqual([{ a: 'update' }])
 })
 
-test('a nested callback that fails loses only its own waiting writes', async () => {
+test('the writes of a nested callback that fails wait for the outermost transaction', async () => {
   const db = open()
   const { orm } = allSubjects.Knex(libraries, db)
   const writes: Promise<unknown>[] = []
@@ -411,10 +461,10 @@ test('a nested callback that fails loses only its own waiting writes', async () 
       throw new Error('declined')
     })
     await expect(nested).rejects.toThrow('declined')
+    expect(await balancesOf(db)).toEqual(unchanged)
   })
-  const refused = expect.stringContaining('a write outside')
-  expect(await Promise.all(writes)).toEqual(['stored', refused, refused])
-  expect(await balancesOf(db)).toEqual([101, 100])
+  expect(await Promise.all(writes)).toEqual(['stored', 'stored', 'stored'])
+  expect(await balancesOf(db)).toEqual([211, 100])
 })
 
 test('a signal ends the wait for the commit, and the write is not applied', async () => {

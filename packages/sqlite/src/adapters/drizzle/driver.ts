@@ -123,7 +123,7 @@ function newTransaction(session: Session): DrizzleTransaction {
   const transaction: DrizzleTransaction = new DrizzleTransaction(async () => {
     const tx = await session.begin()
     const end = async (how: 'commit' | 'rollback'): Promise<void> =>
-      await session.outerWrites.followEnd(transaction, how, tx[how]())
+      await session.outerWrites.followEnd(transaction, tx[how]())
     return {
       table: (sql, params) => tx.table(sql, params),
       hasWritten: () => hasWritten(tx),

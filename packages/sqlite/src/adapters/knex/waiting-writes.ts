@@ -1,7 +1,7 @@
 /**
  * Gives a connection outside the pool to each write on Knex's outer object that must wait for the
- * callback's commit. Otherwise many such writes would fill the pool. The callback's reads would
- * then wait for them, and a write that got its connection after a rollback would be stored.
+ * callback's transaction. Otherwise many such writes would fill the pool, and the callback's reads
+ * would wait for them.
  *
  * The write cannot wait without a connection, because Knex compiles it only once it has one. It
  * would store what the callback has changed in its values meanwhile.
@@ -33,7 +33,7 @@ class WaitingConnection extends Connection {
   /** Identifies the connection in Knex's events. */
   readonly __knexUid = randomUUID()
 
-  /** Awaits nothing first, or the write would escape a rollback that follows in the same turn. */
+  /** Awaits nothing first, so that the write keeps its place among those that wait. */
   override execute(sql: string, params: Params): Promise<Table> {
     return this.session.table(sql, params)
   }

@@ -231,7 +231,7 @@ class Connection implements KyselyConnection {
   /** Commits or rolls back. After a failed commit, the transaction stays until its rollback. */
   async #end(how: 'commit' | 'rollback'): Promise<void> {
     this.#endedTransaction = this.#transaction ?? this.#endedTransaction
-    await this.#session.outerWrites.followEnd(this, how, this.#endedTransaction?.[how]())
+    await this.#session.outerWrites.followEnd(this, this.#endedTransaction?.[how]())
     this.#transaction = null
     this.#isReadOnly = false
   }

@@ -21,7 +21,7 @@ export interface WriteLockSettings {
  * - `optimistic`: the transaction has begun without the lock.
  * - `queued`: an optimistic transaction has asked for the lock, and goes on until it is granted.
  * - `held`: the lease is being renewed. The leader may have ended it nevertheless.
- * - `lapsed`: the lock was released because the transaction was idle.
+ * - `lapsed`: the lock was released because the transaction was idle, or is suspended.
  * - `regaining`: the next statement or the commit waits for the lock.
  * - `left`: the transaction has ended.
  */
@@ -139,6 +139,20 @@ export class TransactionLock {
     const grant = await this.#ask(deadline).catch(() => null)
     this.#hold()
     return grant?.index ?? 0
+  }
+
+  /** Releases the lock, so that a transaction for which this one must wait can have it. */
+  suspend(): void {
+    if (this.isHeld) this.#giveUp('lapsed')
+  }
+
+  /** Retakes the lock after `suspend`. Resolves with the index that later statements must see. */
+  async resume(deadline: Deadline): Promise<number> {
+    if (this.#state !== 'lapsed') return 0
+    const { index } = await this.#ask(deadline)
+    this.fullHoldsLeft += 1
+    this.#hold()
+    return index
   }
 
   /** Asks for the lock until the grant, the commit or the end. Resolves with the grant's index. */
