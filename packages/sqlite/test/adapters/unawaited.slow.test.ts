@@ -200,6 +200,23 @@ describe.each(withNestedChecks)('a nested rollback of %s', (name) => {
     expect(outcome).toEqual([false, 101, 100])
   })
 
+  // TypeORM's nested callback has the outer manager, so such a write may be its own.
+  if (name !== 'TypeORM 1') {
+    test('keeps a later write to which a shared queue has given its context', async () => {
+      const outcome = await transact(async (tx) => {
+        const queue = new EventEmitter()
+        let write: Promise<unknown> | undefined
+        const nested = tx.transaction((own) => {
+          write = once(queue, 'task').then(() => tx.all(addSql(1, 1)))
+          return own.all(addSql(2, 1)).then(fail)
+        })
+        await nested.catch(() => queue.emit('task'))
+        await write
+      })
+      expect(outcome).toEqual([false, 101, 100])
+    })
+  }
+
   // Drizzle and Knex run nested transactions one after the other.
   if (name === 'Drizzle' || name === 'Knex') {
     test('undoes a write that a shared queue has sent to its own object', async () => {

@@ -1,46 +1,25 @@
-/** Tells to which nested transactions of Knex a statement belongs. */
-import { AsyncLocalStorage } from 'node:async_hooks'
-import type { Savepoints } from '../undone-writes.ts'
+/** Tells to which nested transaction of Knex a statement belongs. */
+import { NestedTransaction } from '../../client/nested-writes.ts'
 
-export interface NestedTransaction {
-  /** The name of its savepoint. */
-  readonly txid: string
+export interface KnexSavepoint {
   /** The client of its statements, which Knex creates just before the savepoint. */
   readonly trxClient: object
   savepoint(connection: object): Promise<unknown>
 }
 
-const savepointsByClient = new WeakMap<object, Savepoints>()
-/** A nested callback can also send its statements to the object of the outer transaction. */
-const savepointsOfCaller = new AsyncLocalStorage<Savepoints>()
-let runningCount = 0
+const sendersByClient = new WeakMap<object, NestedTransaction | undefined>()
 
-/** Returns the savepoints of a statement that the caller sends to `client`. */
-export function savepointsOf(client: object): Savepoints {
-  return [...(savepointsByClient.get(client) ?? []), ...(savepointsOfCaller.getStore() ?? [])]
+/** Runs a statement or the callback of the transaction that has `client`. */
+export function sendFrom<Result>(client: object, run: () => Promise<Result>): Promise<Result> {
+  return sendersByClient.get(client)?.send(run) ?? run()
 }
 
 /** Without a callback, the program can mean its rollback for any statement since the savepoint. */
-export function trackSavepoint(
-  nested: NestedTransaction,
-  outer: object,
-  hasCallback: boolean,
-): void {
+export function trackSavepoint(nested: KnexSavepoint, outer: object, hasCallback: boolean): void {
   const savepoint = nested.savepoint.bind(nested)
-  const own = [...(savepointsByClient.get(outer) ?? []), ...(hasCallback ? [nested.txid] : [])]
+  const parent = sendersByClient.get(outer)
   nested.savepoint = (connection) => {
-    savepointsByClient.set(nested.trxClient, own)
+    sendersByClient.set(nested.trxClient, hasCallback ? new NestedTransaction({ parent }) : parent)
     return savepoint(connection)
-  }
-}
-
-/** Runs the callback of the nested transaction that has `client`. */
-export async function runInSavepoint(client: object, run: () => unknown): Promise<unknown> {
-  runningCount += 1
-  try {
-    return await savepointsOfCaller.run(savepointsOf(client), run)
-  } finally {
-    // Before Node 24, an enabled AsyncLocalStorage slows down every promise of the process.
-    if (--runningCount === 0) savepointsOfCaller.disable()
   }
 }
