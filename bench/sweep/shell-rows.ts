@@ -1,7 +1,6 @@
 /** The group of `kontiki sql`, beside `sqlite3`: imports, exports and scripts. */
 import { equal, ok } from 'node:assert/strict'
 import { writeFileSync } from 'node:fs'
-import { setTimeout as delay } from 'node:timers/promises'
 import { openPlainFile, requireNodeSqlite } from './databases.ts'
 import { createItems, fillItems, scriptOfInserts } from './items.ts'
 import { kontiki, requireProgram } from './programs.ts'
@@ -16,9 +15,6 @@ export const shellGroup: SweepGroup = {
   checkInstalled: requireNodeSqlite,
   measure,
 }
-
-/** For this time after an export, a server of release 0.10.0 begins no other. */
-const exportGapMs = 4000
 
 const countItems = 'SELECT count(*) AS n FROM items'
 
@@ -49,12 +45,10 @@ async function measure(trial: Trial, n: number): Promise<void> {
   const load = trial.isKontiki ? '.import' : '.restore'
   await trial.time('.import', () => shell.run([`${load} source.sqlite`]))
   await trial.time('.dump', () => shell.run(['.dump'], { output: 'dump.sql' }))
-  const gap = delay(trial.isKontiki ? exportGapMs : 0)
   await trial.time('print n/50 rows', async () => {
     ok((await shell.run([`SELECT * FROM items LIMIT ${n / 50}`])).length > 4 * n)
   })
   await measureSecondDatabase(trial, n)
-  await gap
   await trial.time('.backup', () => shell.run(['.backup copy.sqlite']))
   await trial.time('a backup right after another', () => shell.run(['.backup again.sqlite']))
   for (const name of ['copy.sqlite', 'again.sqlite']) {

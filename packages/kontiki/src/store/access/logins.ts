@@ -227,8 +227,8 @@ const defaultTokenTtlMs: number = 5 * 60 * 1000
 
 interface UsedToken {
   readonly user: Principal
-  /** The id of the cluster that has issued the token. Release 0.10.0 leaves it out. */
-  readonly cluster?: string
+  /** The id of the cluster that has issued the token; '' if the member did not know it yet. */
+  readonly cluster: string
   usedAt: number
 }
 
