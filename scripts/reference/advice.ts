@@ -98,8 +98,8 @@ const sqlError: Advice = {
     nothing. After \`db.begin\`, run it again. \`db.transaction\` has already tried 10 times: check
     that its callback writes through \`tx\`, and not through \`db\`.`,
   CONDITION_FAILED: 'A statement of a batch did not return or change `expectRows` rows.',
-  PROCEDURE_FAILED: `The procedure threw an exception, whose message this error has, or two runs of it
-    gave different statements or results.`,
+  PROCEDURE_FAILED: `The procedure threw an exception, whose message this error has, or two runs
+    of it gave different statements or results.`,
   NOT_ACTIVE: `Not all members have this procedure yet. Check the name of the
     procedure, and finish the deploy.`,
   MIGRATION_CHANGED: `A migration differs from the script that the cluster has run. Restore the

@@ -94,7 +94,7 @@ async function oldCluster() {
   return { last, places, a, b, c }
 }
 
-/** Like `oldCluster`, but `c` is dead, so the features that were new in that release are inactive. */
+/** Like `oldCluster`, but `c` is dead, so the new features of that release are inactive. */
 async function partlyActivatedCluster() {
   const last = await loadRelease()
   const places = await unpack(recordings.get('0.2.2: three servers') ?? expect.fail())

@@ -16,7 +16,8 @@ import { installRelease, lastRelease as recordedRelease } from './libraries.ts'
 
 /** The last release works beside this one, and the current code does not. */
 const olderRelease = `0.${Number(lastRelease.split('.')[1]) - 1}.0`
-const remedy = `runs Kontiki ${olderRelease}, which cannot work with ${releaseVersion}; upgrade all members`
+const problem = `runs Kontiki ${olderRelease}, which cannot work with ${releaseVersion}`
+const remedy = `${problem}; upgrade all members`
 
 function lowerVersion(code: string): string {
   const lowered = code.replace(/(releaseVersion = )["'][^"']+["']/, `$1"${olderRelease}"`)
