@@ -224,6 +224,8 @@ export const processWarnings: Advice = {
     that runs the member. Do not await the call in workers.`,
   KONTIKI_HELPER_DELAYED: `The system lacks descriptors, processes or memory for a helper process of
     the database. Long statements wait. If that lasts, raise the limit that the message names.`,
+  KONTIKI_DISK_FULL: `The start waits for
+    [disk space](../operations/troubleshooting.md#a-full-disk) to open its database.`,
   KONTIKI_DIRECTORY_LOCKED: `The start waits for a process on another host that has
     [locked the data directory](../operations/data-directories.md#network-volumes).`,
   KONTIKI_COPY_REFUSED: `This member waits for a copy of the database, but the other members differ.

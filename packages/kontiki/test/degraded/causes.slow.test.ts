@@ -73,7 +73,12 @@ test('a lone member whose database has no space says so', async () => {
   await expect(insert).rejects.toMatchObject({ code: 'TIMEOUT', outcome: 'unknown', message })
   await expect(store.put('key', 1)).rejects.toMatchObject({ code: 'DISK_FULL' })
   expect(store.health().reason).toMatch(/disk .* is full/)
+  await expect(service.admin.takeSnapshot('a', { timeoutMs: 3000 })).rejects.toThrow('no space')
+  await expect(store.server.ready({ timeoutMs: 1000 })).rejects.toThrow(/disk .* is full/)
+  const ready = store.server.ready()
+  await service.sleep(60_000)
   service.host('a').disk.empty()
+  await ready
   await store.put('key', 1)
   expect(store.health().ok).toBe(true)
 })

@@ -226,3 +226,27 @@ test('a check removes the copies that killed checks have left', { timeout }, asy
   expect((await place.run(['inspect', 'a'], '', { TMPDIR })).status).toBe(0)
   expect(readdirSync(TMPDIR)).toEqual([running])
 })
+
+test.for(['uses its reserve', 'waits'])(
+  'a start on a full disk %s',
+  { timeout },
+  async (does, context) => {
+    const { place, open, leave, free } = await setUp(context)
+    const first = await open('a', 'small/a')
+    await first.machines.db.run('INSERT INTO files VALUES (1)')
+    await first.close()
+    if (does === 'waits') rmSync(join(place.folder, 'small/a/reserve'))
+    leave(0)
+    const freeIfWaiting = ({ message }: Error): void => {
+      if (does === 'waits' && message.includes('no space for the start')) free()
+    }
+    process.on('warning', freeIfWaiting)
+    onTestFinished(() => void process.off('warning', freeIfWaiting))
+    const store = await open('a', 'small/a')
+    free()
+    await store.ready()
+    await waitFor('space', () => store.health().ok, 60_000)
+    await store.machines.db.run('INSERT INTO files VALUES (2)')
+    expect((await store.machines.db.table('SELECT * FROM files')).rows).toEqual([[1], [2]])
+  },
+)

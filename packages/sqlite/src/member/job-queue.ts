@@ -27,6 +27,12 @@ export function withSystemCode(error: unknown): unknown {
   const code = codeOf(error)
   const isDamage = code === 'SQLITE_CORRUPT' || code === 'SQLITE_NOTADB'
   if (isDamage) return Object.assign(error as Error, { code })
-  if (code !== 'SQLITE_FULL') return error
+  if (code !== 'SQLITE_FULL' && !cannotGrowIndex(error)) return error
   return Object.assign(new Error('the disk of the database is full'), { code: 'ENOSPC' })
+}
+
+/** SQLite reports a lack of space for the index of its write-ahead log as an I/O error. */
+function cannotGrowIndex(error: unknown): boolean {
+  const { errcode, code } = Object(error)
+  return errcode === 4874 || code === 'SQLITE_IOERR_SHMSIZE'
 }

@@ -1,4 +1,5 @@
 /** A long list of migrations shares entries, and has the results of one entry for each. */
+import { KontikiError } from 'kontiki'
 import { beforeEach, expect, test } from 'vitest'
 import { Database } from '../../src/client/database.ts'
 import { revision6 } from '../../src/engine/features.ts'
@@ -141,4 +142,16 @@ test('before the sixth revision, a group is malformed, and the scripts go singly
   await expect(copy.propose(['write', encode(group), true, true])).rejects.toThrow(malformed())
   await new Database(copy.route, tables('t', 20)).ready()
   expect(await copy.rows('SELECT count(*) FROM _kontiki_migrations')).toEqual([[20]])
+})
+
+test('ready waits until a full disk has space for the migrations', async () => {
+  const { route, clock } = new SimulatedCopy()
+  const fullUntil = clock.now() + 10_000
+  const full = () => Promise.reject(new KontikiError('DISK_FULL', 'notApplied', 'it is full'))
+  const propose: typeof route.propose = (...call) =>
+    clock.now() < fullUntil ? full() : route.propose(...call)
+  const db = new Database({ ...route, propose }, tables('t', 1))
+  await expect(db.ready({ timeoutMs: 2000 })).rejects.toMatchObject({ code: 'DISK_FULL' })
+  await db.ready()
+  expect(await db.all('SELECT v FROM t0')).toEqual([{ v: 1 }])
 })

@@ -8,6 +8,7 @@ import { KontikiError } from '../../base/errors.ts'
 import { invitationFor, joinTokenBytes } from '../../base/invitation.ts'
 import { knownOptions, OptionError, plainText } from '../../base/options.ts'
 import { plainAddress } from '../../base/server-address.ts'
+import { noSpaceText } from '../../base/space.ts'
 import {
   type ClientCore,
   checkTime,
@@ -308,7 +309,11 @@ export class ClusterAdmin implements Admin {
     const known = knownOptions('takeSnapshot', settings, operationOptions)
     const deadline = Deadline.start(known, this.#clock, snapshotTimeoutMs)
     const address = isAddress ? checkAddress(id) : await this.#addressOf(id, deadline)
-    return requestSnapshot(this.#core, address, deadline)
+    return requestSnapshot(this.#core, address, deadline).catch(async (error) => {
+      const status = error.code === 'TIMEOUT' ? await this.#statusAt(address) : null
+      if (status?.disk === 'full') error.message += `; ${noSpaceText(`${status.id}`, 'it', 0)}`
+      throw error
+    })
   }
 
   backup(file: string, settings?: BackupSettings): Promise<void>
@@ -369,11 +374,14 @@ export class ClusterAdmin implements Admin {
 
   /** Asks a member for its status. Returns null if the member does not answer. */
   async #statusOf({ id, address, movedTo }: Member): Promise<Partial<ServerStatus> | null> {
-    const settings = { address: movedTo ?? address, timeoutMs: attemptTimeoutMs / 2 }
-    const status = await call(this.#core, 'status', {}, settings)
+    const status = await this.#statusAt(movedTo ?? address)
+    return status?.id === id ? status : null
+  }
+
+  #statusAt(address: string): Promise<Partial<ServerStatus> | null> {
+    return call(this.#core, 'status', {}, { address, timeoutMs: attemptTimeoutMs / 2 })
       .then(({ json }) => JSON.parse(json) as Partial<ServerStatus> | null)
       .catch(() => null)
-    return status?.id === id ? status : null
   }
 
   /**

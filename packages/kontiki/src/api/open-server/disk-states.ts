@@ -4,9 +4,10 @@ import { existsSync } from 'node:fs'
 import { mkdir, mkdtemp } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { dirname, join, resolve } from 'node:path'
-import { setImmediate as nextTurn } from 'node:timers/promises'
+import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises'
 import { callbackify, promisify } from 'node:util'
 import { assert } from '../../base/assert.ts'
+import { noSpaceText } from '../../base/space.ts'
 import { freeBytesIn, removePath, renameDurably, syncPath } from '../../cluster/disk/index.ts'
 import { type FolderPort, MachineFolders, machinesFolder } from '../../cluster/member/index.ts'
 import {
@@ -16,6 +17,7 @@ import {
   type Ended,
   isDamage,
   isIoError,
+  lacksSpace,
   type Runner,
   runnerOf,
   type StateStream,
@@ -28,12 +30,17 @@ import {
   realStamp,
 } from '../machines/index.ts'
 import { bindAsyncContext } from '../runtime/index.ts'
+import { warnOnce } from '../settings/index.ts'
 import type { Data } from './data-directory.ts'
 import { FailedSyncFile } from './failed-sync.ts'
 import type { ServerPlan } from './options.ts'
 
 /** Opens the on-disk state machines. Returns `data` with a `close` that closes them too. */
-export async function withDiskStates(data: Data, plan: ServerPlan): Promise<Data> {
+export async function withDiskStates(
+  data: Data,
+  plan: ServerPlan,
+  signal?: AbortSignal,
+): Promise<Data> {
   const { dataDir } = plan
   const root = dataDir === null ? await mkdtemp(join(tmpdir(), 'kontiki-')) : resolve(dataDir)
   const machine = runnerOf(plan.machine)
@@ -43,12 +50,37 @@ export async function withDiskStates(data: Data, plan: ServerPlan): Promise<Data
     if (dataDir === null) await removePath(root)
   }
   try {
-    await promisify(machineFiles.open).call(machineFiles, data.damage !== null, plan.rebuild)
+    const open = () =>
+      promisify(machineFiles.open).call(machineFiles, data.damage !== null, plan.rebuild)
+    await whenThereIsSpace(open, data, root, signal)
   } catch (error) {
     await closeStates()
     throw error
   }
   return { ...data, machineFiles, close: () => closeStates().finally(data.close) }
+}
+
+const fullDiskPauseMs = 250
+
+/** On a full disk, gives the log's reserve to `open`. If that is too little, waits for space. */
+async function whenThereIsSpace(
+  open: () => Promise<void>,
+  { storage }: Data,
+  root: string,
+  signal: AbortSignal | undefined,
+): Promise<void> {
+  for (let attempt = 1; ; attempt++) {
+    try {
+      return await open()
+    } catch (error) {
+      if (!lacksSpace(error)) throw error
+    }
+    if (attempt === 1) storage.space?.giveUpReserve?.()
+    // No server exists yet that could emit a warning.
+    else warnOnce('KONTIKI_DISK_FULL', noSpaceText(root, 'the start of its member', 0))
+    await sleep(fullDiskPauseMs)
+    signal?.throwIfAborted()
+  }
 }
 
 function createFolderPort(root: string, machine: Runner): FolderPort {

@@ -215,7 +215,7 @@ export async function openGuardedServer<Command, Query, Result, Answer>(
     data = place.open(clock, (error) => server?.host.fail(error))
     data.machine.save()
     if (runnerOf(plan.machine).diskRunners().size > 0) {
-      data = await withDiskStates(data, plan)
+      data = await withDiskStates(data, plan, settings.signal)
       settings.signal?.throwIfAborted()
     }
     server = new TcpServer(plan, settings, { servers, listener, clock, data, guardOf })

@@ -30,6 +30,8 @@ const timerMaxMs = 2 ** 31 - 1
 
 const pollEveryMs = 20
 
+const fullDiskPauseMs = 200
+
 /** Describes a member whose replay may still stop it; null after the check of that replay. */
 export function whyReplayIsPending({ id, checksReplay }: ServerStatus): string | null {
   return checksReplay ? `server ${id} has not checked the replay of its log yet` : null
@@ -97,19 +99,53 @@ export function whenReady(
     stops.push(discovery.whenSafe(index, missingVoterMs, (isSafe) => end(isSafe ? null : 'CLOSED')))
     return { cancel: () => end('ABORTED') }
   }
-  let step = client.call('register', {}, { timeoutMs }, (session) => {
-    if (session.error !== null) return done(session)
-    const { clientId } = session
-    const left = { timeoutMs: Math.max(1, deadline - clock.now()) }
-    step = client.call('closeSession', { clientId }, left, (closed) => {
-      if (closed.error !== null) return done(closed)
-      afterCatchUp(() => {
-        if (discovery === null) return done(closed)
-        // The session's id is the index of a fresh entry, so members that store it are running now.
-        step = untilSafe(discovery, clientId)
-      })
+  let step = executeCommand(client, { clock, dialer }, timeoutMs, done, (index) =>
+    afterCatchUp(() => {
+      if (discovery === null) return done({ error: null })
+      // The entry is fresh, so members that store it are running now.
+      step = untilSafe(discovery, index)
+    }),
+  )
+  return {
+    cancel() {
+      isCancelled = true
+      step.cancel()
+    },
+  }
+}
+
+/** Registers and closes a session, and passes on the index of its entry. Waits for disk space. */
+function executeCommand(
+  client: ClientCore,
+  { clock, dialer }: Pick<HostParts, 'clock' | 'dialer'>,
+  timeoutMs: Milliseconds,
+  failed: ReadyCallback,
+  executed: (index: LogIndex) => void,
+): Cancel {
+  const deadline = clock.now() + timeoutMs
+  const left = () => ({ timeoutMs: Math.max(1, deadline - clock.now()) })
+  let isCancelled = false
+  let step: Cancel
+  const failOrRepeat = (error: KontikiError, repeat: () => void): void => {
+    const hasTime = clock.now() + fullDiskPauseMs < deadline
+    const aborted = () => new KontikiError('ABORTED', 'notApplied', error.message)
+    if (error.code !== 'DISK_FULL' || !hasTime) failed({ error })
+    else
+      dialer.later(fullDiskPauseMs, () => (isCancelled ? failed({ error: aborted() }) : repeat()))
+  }
+  const close = (clientId: LogIndex): void => {
+    step = client.call('closeSession', { clientId }, left(), ({ error }) => {
+      if (error === null) executed(clientId)
+      else failOrRepeat(error, () => close(clientId))
     })
-  })
+  }
+  const register = (limits = left()): void => {
+    step = client.call('register', {}, limits, (session) => {
+      if (session.error === null) close(session.clientId)
+      else failOrRepeat(session.error, register)
+    })
+  }
+  register({ timeoutMs })
   return {
     cancel() {
       isCancelled = true

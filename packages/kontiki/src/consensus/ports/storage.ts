@@ -71,6 +71,8 @@ export interface Space {
   watch(changed: () => void): void
   /** Retries the saves that wait for space, then checks the free space again. */
   recheck(): void
+  /** Records that the disk is full, and deletes the reserve so that other files fit. */
+  giveUpReserve?(): void
 }
 
 export interface Storage {

@@ -97,6 +97,11 @@ export class LogSpace implements Space {
     this.#parts.reserve.giveUp(() => this.#retryBlockedSave())
   }
 
+  giveUpReserve(): void {
+    this.onDiskFull()
+    this.makeRoom()
+  }
+
   recheck(): void {
     if (!this.#isFull || this.#isClosed || this.isBusy) return
     if (this.#blockedSave !== null) {
