@@ -32,7 +32,7 @@ test('a weak token is replaced, and the rows are kept', async () => {
   const args = ['serve', ...own, '--data-dir=data', '--etcd-listen=off', '--sql-listen=0']
   const env = { TMPDIR: workplace.folder, KONTIKI_AUTH_TOKEN: weak }
 
-  const command = [process.execPath, installProgram(), ...args]
+  const command = [process.execPath, installProgram(), ...args, '--insecure']
   const last = new Program(command, { cwd: workplace.folder, env })
   await execute(await urlOf(last), "CREATE TABLE notes AS SELECT 'before' AS text", weak)
   await stop(last)
