@@ -19,7 +19,8 @@ const kontikiError: Advice = {
   ABORTED: 'A write that was already sent can still be applied, so look at `outcome`.',
   CLOSED: `This is normal during a shutdown: catch it around watches, locks and \`ready\`.`,
   UNUSABLE: 'SQLite cannot open its file. Use a shorter `dataDir`.',
-  DIVERGED: `Two copies of a database differ, so neither is passed on. ${divergence}`,
+  DIVERGED: divergence,
+  QUERY_FAILED: 'Correct the query. The message has its exception.',
   OVERLOADED: `Start fewer operations at a time, and repeat this one later. For a watch or a
     subscription, end some, or raise \`service.watchesMax\`.`,
   TOO_LARGE: 'Split the value, or read fewer keys at a time. See the [limits](limits.md).',
@@ -304,7 +305,7 @@ export const serverWarnings: Advice = {
     [another state or other results](../guide/changing-a-machine.md#catch-a-changed-replay) than
     before the restart.`,
   SNAPSHOT_CONCURRENT: `Commands wait while a slow or large snapshot is copied to memory.
-    [Avoid the wait](../guide/state-machines.md#write-your-own-snapshot-for-a-large-state).`,
+    [Avoid the wait](../guide/state-machines.md#write-your-own-snapshot-for-other-values).`,
   OTHER_MACHINE: `The leader, or with \`openReplica\` any other member, runs
     another kind of state machine. The message names the remedy.`,
   OVERLOADED: overload,

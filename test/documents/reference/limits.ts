@@ -3,9 +3,9 @@
  * `packages`, and by the constant's name. In each phrase of the page, `{}` stands for the figure.
  */
 export const limits: Readonly<Record<string, Readonly<Record<string, string>>>> = {
-  'kontiki/src/api/machines/state-hash.ts': { hashedBytesMax: 'members compare | {},' },
   'kontiki/src/api/machines/state-record.ts': {
     encodedBytesMax: 'the result of `state()` | {},',
+    twiceTriedBytesMax: 'is tried twice | {} |',
     compressedBytesMax: 'and {} after compression',
   },
   'kontiki/src/api/open-server/discovery-options.ts': {

@@ -45,11 +45,15 @@ export type KontikiErrorCode =
   /** A migration of this program's `defineMachine` fails on the current state. */
   | 'MIGRATION_FAILED'
   /**
-   * The state machine threw an exception while it applied the command, on every server alike. The
-   * message is that of the exception. Changes that the state machine made before the exception
-   * remain; the outcome is `applied`.
+   * The command threw an exception, was not deterministic, or stored a value that a snapshot cannot
+   * hold. The message has the cause. With the outcome `notApplied`, it has changed nothing. With
+   * `applied`, the state machine has no drafts, and the changes before the exception remain.
    */
   | 'COMMAND_FAILED'
+  /** A query of `defineMachine` threw something else than `CommandRefused`. */
+  | 'QUERY_FAILED'
+  /** The members have different data, and no majority has that of this member. */
+  | 'DIVERGED'
   /**
    * The leader's disk is full, or too few running voters have space to store the command. Send it
    * again when there is space. The outcome is `notApplied`, unless an earlier attempt got no

@@ -29,7 +29,7 @@ export const notData: readonly (() => unknown)[] = [
   () => new (class Index extends Map {})(),
   () => new Proxy({}, {}),
   () => new Uint16Array(new ArrayBuffer(8), 2),
-  () => Buffer.from('a'),
+  () => new (class Token extends Uint8Array {})(),
   () => new ArrayBuffer(1),
   () => /a/g,
   () => new Error('a'),
@@ -115,7 +115,9 @@ export const anyValue = fc.oneof(
 
 /** Lists all that a program can observe of a value. Equal lists mean equal behaviour. */
 export function observed(root: unknown): unknown[] {
-  const usual: unknown[] = [Object, Array, Map, Set, Date].map(({ prototype }) => prototype)
+  const usual: unknown[] = [Object, Array, Map, Set, Date, Uint8Array, Buffer].map(
+    ({ prototype }) => prototype,
+  )
   const objects = [...usual]
   const numbers = new Map(objects.map((object, at) => [object, at]))
   const name = (value: unknown): unknown => {

@@ -8,11 +8,11 @@ import {
   jsonCodec,
   withCodecs,
 } from '../../src/consensus/state-machine/index.ts'
-import { defineMachine, ProgramOutdated } from '../../src/index.ts'
+import { defineMachine, original, ProgramOutdated } from '../../src/index.ts'
 import { anyData, nested, notData, observed } from './any-values.ts'
 
-function machineWith(state: unknown) {
-  const queries = { all: (all: unknown) => ({ all }) }
+function machineWith(state: unknown, queried: unknown[] = []) {
+  const queries = { all: (all: unknown) => void queried.push(original(all)) }
   const machine = defineMachine({ version: 1, state: () => state, commands: {}, queries }).create()
   machine.features?.activate({ version: 1, names: ['queries.all'] })
   return machine
@@ -23,9 +23,11 @@ const textsOf = (state: unknown) => snapshotOf(state).map((chunk) => `${Buffer.f
 const active = '{"version":1,"names":["queries.all"]}'
 
 function restored(chunks: readonly (Uint8Array | string)[]): unknown {
-  const machine = machineWith('not restored')
+  const queried: unknown[] = []
+  const machine = machineWith('not restored', queried)
   machine.restore(chunks.map((chunk) => Buffer.from(chunk)))
-  return (machine.query(['all']) as { value: { all: unknown } }).value.all
+  machine.query(['all'])
+  return queried[0]
 }
 
 function expectRestored(state: unknown): void {
@@ -185,9 +187,9 @@ describe('a large state', () => {
   })
 
   test('with a value that cannot be restored fails its snapshot, and not the command', () => {
-    const machine = growing([...numbers(), () => {}])
+    const machine = growing([...Array(3).fill(0).flatMap(numbers), () => {}])
     const chunks = machine.snapshot()
     machine.apply(add, context)
-    expect(() => [...chunks]).toThrow(`state[${count}] is a function`)
+    expect(() => [...chunks]).toThrow(`state[${3 * count}] is a function`)
   })
 })

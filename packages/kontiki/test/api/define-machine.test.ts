@@ -179,8 +179,7 @@ describe.concurrent('servers with different programs', () => {
       return server
     }
     const [a] = await Promise.all([open('a'), open('b'), open('c')])
-    await a.commands.mark()
-    await Promise.all(Array.from({ length: 1024 }, () => a.commands.mark()))
+    await expect(a.commands.mark()).rejects.toMatchObject({ code: 'DIVERGED', outcome: 'unknown' })
     await waitFor('a warning on each server', () => warned.size === 3)
   })
 

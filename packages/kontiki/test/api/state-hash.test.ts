@@ -1,19 +1,20 @@
 /** The hash of a state is the same on correct servers, and differs if a value differs. */
 import fc from 'fast-check'
-import { expect, test, vi } from 'vitest'
-import { defineMachine } from '../../src/api/machines/define-machine.ts'
+import { expect, test } from 'vitest'
 import { decodeGraph, encodeGraph } from '../../src/api/machines/state-graph.ts'
-import { hashedBytesMax, StateHasher } from '../../src/api/machines/state-hash.ts'
+import { hashState } from '../../src/api/machines/state-hash.ts'
+import { StateImage } from '../../src/api/machines/state-image.ts'
 import { finish } from '../../src/base/steps.ts'
+import { memberWith } from '../machines/runner.ts'
 import { anyData, nested } from './any-values.ts'
 
-const features = { version: 1, names: ['commands.take'] }
-const hashOf = (state: unknown, initial: unknown = {}) =>
-  new StateHasher(features, initial).hash(state, true)?.digest
+const hashOf = (state: unknown) => finish(hashState(new StateImage(state)))?.digest
 
 test('a restored state has the hash of the saved one', () => {
   const property = fc.property(anyData, (state) => {
-    expect(hashOf(finish(decodeGraph(finish(encodeGraph(state)))))).toBe(hashOf(state) ?? 'a hash')
+    expect(hashOf(finish(decodeGraph(encodeGraph(new StateImage(state)))))).toBe(
+      hashOf(state) ?? 'a hash',
+    )
   })
   fc.assert(property, { seed: 16, numRuns: 100 })
 })
@@ -36,20 +37,6 @@ test('what a restart can change on correct servers has no effect', () => {
   )
 })
 
-test('a member that a newer program has added counts with its initial value', () => {
-  const initial = { taken: 0, limit: 10 }
-  expect(hashOf({ taken: 3 }, initial)).toBe(hashOf({ taken: 3, limit: 10 }, initial))
-  expect(hashOf({ taken: 3 }, initial)).not.toBe(hashOf({ taken: 3, limit: 9 }, initial))
-})
-
-test('the basis depends on the program, and not on initial values, which may be random', () => {
-  const basisOf = (initial: unknown, version = 1) =>
-    new StateHasher({ ...features, version }, initial).hash(0)?.basis
-  expect(basisOf({ id: 1 })).toBe(basisOf({ id: 2 }))
-  expect(basisOf({ id: 1 })).not.toBe(basisOf({ id: 1, limit: 10 }))
-  expect(basisOf({ id: 1 })).not.toBe(basisOf({ id: 1 }, 2))
-})
-
 test('a state with code has no hash', () => {
   expect(
     hashOf({
@@ -60,41 +47,29 @@ test('a state with code has no hash', () => {
   ).toBeUndefined()
 })
 
-const machineWith = (state: unknown) =>
-  defineMachine({ version: 1, state: () => state, commands: {}, queries: {} }).create()
-const numbers = (length: number) => Array.from({ length }, (_, at) => at)
-
-/** Counts the properties that `action` reads. */
-function readsOf(action: () => void): number {
-  const read = vi.spyOn(Object, 'getOwnPropertyDescriptor')
-  action()
-  const { length } = read.mock.calls
-  read.mockRestore()
-  return length
-}
-
-test.each([
-  ['an array', () => numbers(20_000)],
-  ['a Map', () => new Map(numbers(10_000).entries())],
-  ['a Set', () => new Set(numbers(20_000))],
-  ['an object', () => ({ ...numbers(20_000) })],
-  ['many small objects', () => numbers(100).map(() => numbers(400))],
-  ['a text', () => 'x'.repeat(hashedBytesMax)],
-  ['a key', () => ({ ['x'.repeat(hashedBytesMax)]: 1 })],
-])('a state that is too large because of %s is not read to its end', (_what, large) => {
-  const state: { member: unknown } = { member: numbers(1000) }
-  const machine = machineWith(state)
-  expect(machine.digestState?.()).toMatchObject({ digest: expect.any(Number) })
-  state.member = large()
-  const digest = (): void => expect(machine.digestState?.()).toBeNull()
-  expect(readsOf(digest)).toBeLessThan(hashedBytesMax / 16)
-  expect(readsOf(digest)).toBe(0)
-  expect(readsOf(() => machineWith(state))).toBeLessThan(hashedBytesMax / 16)
+test('stored replay records keep their meaning', () => {
+  const cycle: Record<string, unknown> = { z: new Map([[1, new Date(2)]]), a: [Number.NaN, 'é'] }
+  cycle.inner = { cycle, other: cycle.a }
+  const states = ['text', [1, 2n], { list: Array(4100).fill(1), set: new Set([{}]) }, cycle]
+  const hashes = states.map((state) => finish(hashState(new StateImage(state))))
+  // Release 0.11.0 has computed these.
+  expect(hashes.map((one) => [one?.digest, one?.basis])).toEqual([
+    [738231175, 0],
+    [1620047748, 0],
+    [2483724554, 0],
+    [2321475419, 3010902060],
+  ])
 })
 
-test('a state from a large snapshot is not read at all', () => {
-  const machine = machineWith({})
-  machine.restore(machineWith({ text: 'x'.repeat(4 * hashedBytesMax) }).snapshot())
-  expect(readsOf(() => expect(machine.digestState?.()).toBeNull())).toBe(0)
-  expect(machine.digestState?.(true)).toMatchObject({ digest: expect.any(Number) })
+test('a large state is hashed in steps, as it was at the beginning', () => {
+  const newState = () => new Map(Array.from({ length: 5000 }, (_, id) => [id, { id }]))
+  const member = memberWith(newState)
+  let steps = 0
+  const hashing = member.runner.checksum()
+  let step = hashing.next()
+  for (; step.done !== true; step = hashing.next()) {
+    steps += 1
+    member.command((state) => Object.assign(state.get(4000 + steps), { id: state.delete(steps) }))
+  }
+  expect([steps > 5, step.value?.digest]).toEqual([true, hashOf(newState())])
 })

@@ -41,17 +41,18 @@ test('a member that differs while another is down stops when that one returns', 
   expect(roles().map(([id]) => id)).toEqual(['a'])
 })
 
-test.each(['ab', 'abc'])('%s all differ and stop, until that is accepted', async (ids) => {
-  const program = differingOn(ids)
-  const { add, total, restart, stopped } = await run(program, ids)
-  expect(stopped()).toBe(ids)
-  expect(await restart({ ...program, snapshots: { acceptChangedReplay: true } })).toBe('serves')
-  // As after an upgrade, the difference is older than any binding record.
-  expect(await restart(program)).toBe('serves')
-  await add(2, 1100)
-  expect(await total()).toBe(40)
-  expect(stopped()).toBe('')
-})
+test.each(['ab', 'abc'])(
+  '%s all differ, and refuse calls until they are corrected',
+  async (ids) => {
+    const { add, total, restart, stopped } = await run(differingOn(ids), ids)
+    expect(stopped()).toBe('')
+    await expect(add(1)).rejects.toMatchObject({ code: 'DIVERGED', outcome: 'notApplied' })
+    await expect(total()).rejects.toMatchObject({ code: 'DIVERGED' })
+    expect(await restart(differingOn(''))).not.toMatch(/DIVERGED|REPLAY/)
+    await add(2, 1100)
+    expect(await total()).toBe(40)
+  },
+)
 
 test('snapshots whose bytes differ stop no member', async () => {
   expect((await run({ ...differingOn('a'), isExact: false })).stopped()).toBe('')

@@ -1,22 +1,7 @@
-/** The regular work of a member stays small with a large state or many commands. */
-import { expect, onTestFinished, test, vi } from 'vitest'
-import { StateHasher } from '../../src/api/machines/state-hash.ts'
+/** The regular work of a member stays small with many commands. */
+import { expect, test, vi } from 'vitest'
 import { ActiveFeatures } from '../../src/consensus/state-machine/features.ts'
 import { activationOf } from '../../src/consensus/state-machine/unused-features.ts'
-
-test.each([10_000, 100_000])(
-  '%i keys are listed rarely, and a shrunk state is hashed',
-  (length) => {
-    const users = Object.fromEntries(Array.from({ length }, (_, at) => [`user${at}`, at]))
-    const hasher = new StateHasher({ version: 1, names: [] }, {})
-    const keys = vi.spyOn(Object, 'keys')
-    onTestFinished(() => keys.mockRestore())
-    for (let record = 0; record < 20; record++) hasher.hash({ users }, false, true)
-    expect(keys.mock.calls.filter(([object]) => object === users).length).toBe(1)
-    const later = Array.from({ length: 200 }, () => hasher.hash({ users: {} }, false, true))
-    expect(later.at(-1)).not.toBeNull()
-  },
-)
 
 test("a leader's check of the features grows linearly with the number of commands", () => {
   const matchesFor = (length: number): number => {

@@ -33,6 +33,10 @@ const restoreWarningsOf = ({ events }: TestServer) =>
   events.filter((one) => one.includes('restore() loses'))
 const errorsIn = (world: ReplicaWorld) => world.all.flatMap(({ errors }) => errors)
 const alarmsIn = (world: ReplicaWorld) => [...world.all.flatMap(warningsOf), ...errorsIn(world)]
+const stoppedAfter = (index: number) => ({
+  code: 'DIVERGED',
+  message: expect.stringContaining(`after entry ${index} `),
+})
 const snapshots = { snapshots: { logEntriesMax: 7 }, raft: { trailingEntriesMax: 0 } }
 
 describe('machines with a digest', () => {
@@ -45,7 +49,7 @@ describe('machines with a digest', () => {
     const [world, leader, odd, other] = started({ methods })
     corrupt(odd)
     write(world, leader, 30)
-    expect(odd.errors).toMatchObject([{ code: 'DIVERGED', index: 10 }])
+    expect(odd.errors).toMatchObject([stoppedAfter(10)])
     expect([leader.errors, other.errors]).toEqual([[], []])
     expect(warningsOf(other)).toEqual([expect.stringContaining(`${odd.id} differ after entry 10`)])
   })
@@ -78,11 +82,11 @@ describe('machines with a digest', () => {
   })
 
   test('a large state is compared less often', () => {
-    const [world, leader, odd] = started({ methods: (_id, one) => digested(one, 1, 1000) })
+    const [world, leader, odd] = started({ methods: (_id, one) => digested(one, 1, 500_000) })
     write(world, leader, 10)
     corrupt(odd)
     write(world, leader, 30)
-    expect(odd.errors).toMatchObject([{ code: 'DIVERGED', index: 40 }])
+    expect(odd.errors).toMatchObject([stoppedAfter(40)])
   })
 })
 

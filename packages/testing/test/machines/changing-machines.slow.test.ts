@@ -137,14 +137,15 @@ describe.each(['alone', 'in a store'])('a state machine %s', (place) => {
     expect(await calls.queries.all()).toMatchObject({ taken: ['1A'], limit: 2, bonus: 2 })
   })
 
-  test('runs no migration in a new cluster, nor one that comes too late', async () => {
+  test('runs no migration in a new cluster, and refuses one that comes too late', async () => {
     const { calls, deploy } = start(
       place,
       program(3, () => ({ taken: [], limit: 50, bonus: 3 })),
     )
     await calls.commands.take('1A')
-    await deploy(third)
-    expect(await calls.queries.all()).toEqual({ taken: ['1A'], limit: 50, bonus: 3 })
+    await expect(deploy(third).then(() => calls.queries.all())).rejects.toThrow(
+      'migrate[2] was added after version 2 became active',
+    )
     expect(await start(place, third).calls.queries.all()).toMatchObject({ limit: 50 })
   })
 

@@ -224,7 +224,7 @@ describe.each([0, 200_000])('a defined machine with a text of %i characters', (l
 
   test('is reported if its values differ', async () => {
     let calls = 0
-    await expect(run(() => calls++)).rejects.toThrow(/not deterministic: .* the snapshot/)
+    await expect(run(() => calls++)).rejects.toThrow(/not deterministic: .* state.items\[0\]/)
   })
 })
 

@@ -87,12 +87,12 @@ describe.each(['alone', 'in a store'])('a state machine %s', (place) => {
     ['function', 'result.list[…] is a function'],
     ['instance', 'result.url is an instance of URL'],
     ['cycle', 'or contains itself'],
-  ])('says that a command has run, if its result is a %s', async (name, problem) => {
+  ])('undoes a command whose result is a %s', async (name, problem) => {
     const error = await start()
       .commands.give(name)
       .catch((error) => error)
-    expect(error).toMatchObject({ code: 'COMMAND_FAILED', outcome: 'applied' })
-    expect((error as Error).message).toMatch(/^commands\.give: .*it has run to its end/)
+    expect(error).toMatchObject({ code: 'COMMAND_FAILED', outcome: 'notApplied' })
+    expect((error as Error).message).toMatch(/^commands\.give: .*its result cannot be sent/)
     expect((error as Error).message).toContain(problem)
   })
 

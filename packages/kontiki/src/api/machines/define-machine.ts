@@ -27,7 +27,8 @@ import {
   type MachineDefinition,
   type QueryContext,
 } from './machine-definition.ts'
-import { type Call, type MachineHost, MachineRunner, type Reply } from './machine-runner.ts'
+import { type MachineHost, MachineRunner } from './machine-runner.ts'
+import type { Call, Refusal, Reply } from './replies.ts'
 import { decodeTyped } from './typed-values.ts'
 
 export type { CommandContext, MachineCalls, MachineDefinition, QueryContext }
@@ -201,11 +202,7 @@ async function resultOf(
   const deadline = Deadline.start(settings, time, time.timeoutMs)
   let reply = (await send(settings)) as Reply
   for (let pauseMs = startupRetryPauseMs; 'refusal' in reply; ) {
-    if (reply.refused !== undefined) {
-      const { message, reason } = reply.refused
-      const error = new KontikiError('REFUSED', 'notApplied', `${what} was refused: ${message}`)
-      throw Object.assign(error, { reason: decodeTyped(reason) })
-    }
+    if (reply.refused !== undefined) throw errorOf(what, reply.refused)
     const isAbsent = reply.refusal === 'absent'
     if (reply.refusal === 'inactive' || (isAbsent && deadline.leftMs <= 2 * pauseMs)) {
       const problem = `${what} is not active yet: all members must run a program that has it`
@@ -220,4 +217,11 @@ async function resultOf(
     reply = (await send({ ...settings, ...deadline.settings })) as Reply
   }
   return reply.typed === undefined ? reply.value : decodeTyped(reply.typed)
+}
+
+function errorOf(what: string, { message, reason, mayHaveChanged, isFailure }: Refusal): Error {
+  if (isFailure) return new KontikiError('QUERY_FAILED', 'notApplied', `${what} threw: ${message}`)
+  const outcome = mayHaveChanged ? 'unknown' : 'notApplied'
+  const error = new KontikiError('REFUSED', outcome, `${what} was refused: ${message}`)
+  return Object.assign(error, { reason: decodeTyped(reason) })
 }

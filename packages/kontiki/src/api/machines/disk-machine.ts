@@ -16,7 +16,7 @@ import type { ByteClient } from '../calls/index.ts'
 import { type KontikiServer, reportings } from '../runtime/index.ts'
 import { senderOf, type Target, type Time } from './define-machine.ts'
 import { checkVersion } from './machine-definition.ts'
-import type { Reply } from './machine-runner.ts'
+import type { Reply } from './replies.ts'
 
 /** A value, or a promise of it. */
 export type MaybePromise<Value> = Value | Promise<Value>

@@ -57,16 +57,17 @@ export interface MachineDefinition<
   // biome-ignore lint/suspicious/noExplicitAny: the state has the type of an earlier version.
   readonly migrate?: Readonly<Record<number, (state: any) => unknown>> | undefined
   /**
-   * Functions that change the state. They must be deterministic, as {@link StateMachine.apply}.
-   * Never remove one: the log may contain it. It can throw {@link CommandRefused} instead.
+   * Functions that change the state. They must be deterministic, and run at least twice on each
+   * member. One that throws changes nothing. Never remove one, because the log may contain it. It
+   * can throw {@link CommandRefused} instead.
    */
   readonly commands: Commands
-  /** Functions that read the state, and do not change it. */
+  /** Functions that read the state. Their changes are discarded. */
   readonly queries?: Queries | undefined
   /**
    * Returns the state in chunks, as {@link StateMachine.snapshot}. The default stores primitives,
-   * plain objects, arrays, Maps, Sets and Dates. Use this and `restore` for other values, and,
-   * with `concurrentSnapshot`, if commands must not wait while the state is encoded.
+   * plain objects, arrays, Maps, Sets, Dates and bytes. Use this and `restore` only for other
+   * values: a command then runs once and is never undone, and a query must not change the state.
    */
   readonly snapshot?: ((state: State) => Iterable<Uint8Array>) | undefined
   /** Applies to your own `snapshot`; see {@link StateMachine.concurrentSnapshot}. */

@@ -15,22 +15,23 @@
 import { defineLimit } from '../../base/limits.ts'
 import { Pace, type Steps } from '../../base/steps.ts'
 import { SnapshotError } from '../../consensus/state-machine/index.ts'
+import type { StateImage } from './state-image.ts'
 import {
   constructors,
+  copyBytes,
   define,
   hasIdentity,
+  isBytesKind,
+  itemAt,
   itemCountOf,
-  itemsOf,
-  type ObjectKind,
   ObjectNumbers,
   type ObjectShape,
   type Property,
-  propertyOf,
-  shapeOf,
   snapshotStepWork,
   Unsupported,
   workOf,
 } from './state-objects.ts'
+import { type Path, unsupportedError } from './state-paths.ts'
 import { isJsonPrimitive } from './state-tree.ts'
 
 /** A JSON primitive is stored as it is. Any other value is an array that begins with its type. */
@@ -40,24 +41,27 @@ type Token = null | boolean | number | string | readonly [type: string, detail?:
 const chunkLength = defineLimit('machines.chunkLength', 64 * 1024, 16)
 
 /**
- * Returns the state in format 2, one chunk in each step. Throws a TypeError with the path of a
- * value that cannot be restored.
+ * Yields the state in format 2. Throws a TypeError with the path of a value that cannot be
+ * restored.
  */
-export function* encodeGraph(state: unknown): Steps<Uint8Array[]> {
-  const writer = new GraphWriter()
-  writer.write(state, null, '')
+export function* encodeGraph(image: StateImage): Generator<Uint8Array, void, void> {
+  const writer = new GraphWriter(image)
+  writer.write(image.root, null, '')
   for (const found of writer.queue) {
     const { shape } = found
     writer.write(shape.prototype === undefined ? 0 : shape.prototype, found, '__proto__')
-    writer.add(itemCountOf(shape))
-    let position = 0
-    for (const item of itemsOf(shape)) {
-      writer.write(item, found, position++)
+    // The content of bytes is in their token.
+    const itemCount = isBytesKind(shape.kind) ? 0 : itemCountOf(shape)
+    writer.add(itemCount)
+    for (let at = 0; at < itemCount; at++) {
+      writer.write(itemAt(shape, at), found, at)
       if (writer.isFull) yield writer.endChunk()
     }
     writer.add(shape.propertyCount)
     for (let at = 0; at < shape.propertyCount; at++) {
-      const [key, value, flags] = requireSupported(propertyOf(shape, at), found.parent, found.step)
+      const property = image.propertyOf(shape, at)
+      if (property instanceof Unsupported) throw unsupportedError(pathOf(found), property)
+      const [key, value, flags] = property
       writer.add(key)
       writer.write(value, found, key)
       writer.add(flags)
@@ -66,34 +70,41 @@ export function* encodeGraph(state: unknown): Steps<Uint8Array[]> {
     writer.add(shape.isExtensible)
     if (writer.isFull) yield writer.endChunk()
   }
-  writer.endChunk()
-  return writer.chunks
+  yield writer.endChunk()
 }
 
-/** An object in the state, with the parent and the key through which it was first reached. */
-interface ReachedObject {
-  readonly shape: ObjectShape
+/** How a value was first reached. */
+interface Place {
   readonly parent: ReachedObject | null
   /** The key of a property, or the position of an item. */
   readonly step: string | number
 }
 
+interface ReachedObject extends Place {
+  readonly shape: ObjectShape
+}
+
 class GraphWriter {
-  readonly chunks: Uint8Array[] = []
   /** All objects that were found so far, in the order of their numbers. */
   readonly queue: ReachedObject[] = []
   readonly #objectNumbers = new ObjectNumbers()
+  readonly #image: StateImage
   #chunk: Token[] = []
   #length = 0
+
+  constructor(image: StateImage) {
+    this.#image = image
+  }
 
   get isFull(): boolean {
     return this.#length >= chunkLength()
   }
 
-  endChunk(): void {
-    this.chunks.push(new TextEncoder().encode(JSON.stringify(this.#chunk)))
+  endChunk(): Uint8Array {
+    const bytes = new TextEncoder().encode(JSON.stringify(this.#chunk))
     this.#chunk = []
     this.#length = 0
+    return bytes
   }
 
   add(token: Token): void {
@@ -115,55 +126,43 @@ class GraphWriter {
   ): Token {
     const known = this.#objectNumbers.get(value)
     if (known !== undefined) return ['same', known]
-    const shape = requireSupported(shapeOf(value), parent, step)
+    const shape = this.#image.shapeOf(value)
+    if (shape instanceof Unsupported) throw unsupportedError(pathOf({ parent, step }), shape)
     this.#objectNumbers.add(value)
     this.queue.push({ shape, parent, step })
-    return [shape.kind]
+    if (!isBytesKind(shape.kind)) return [shape.kind]
+    const text = itemAt(shape, 0) as string
+    this.#length += text.length
+    return [shape.kind, text]
   }
 }
 
-function requireSupported<Part>(
-  part: Part | Unsupported,
-  parent: ReachedObject | null,
-  step: ReachedObject['step'],
-): Part {
-  if (!(part instanceof Unsupported)) return part
-  throw new TypeError(
-    `${pathOf(parent, step)} ${part.problem}, which the default snapshot cannot restore: ` +
-      'keep only data in the state, or define snapshot and restore',
-  )
+function pathOf(last: Place): Path {
+  const places: Place[] = []
+  for (let place: Place | null = last; place !== null; place = place.parent) places.push(place)
+  let path: Path | null = null
+  for (const { parent, step } of places.reverse()) {
+    const isItem = parent !== null && typeof step === 'number'
+    path = {
+      parent: path,
+      hash: null,
+      ...(isItem ? itemStep(parent.shape, step) : { step, via: 'property' }),
+    }
+  }
+  return path as Path
 }
 
-/** The maximum length of a path in an error. A longer path is shortened in the middle. */
-const pathLengthMax = 400
-
-function pathOf(parent: ReachedObject | null, last: ReachedObject['step']): string {
-  let path = ''
-  for (let at = parent, step = last; at !== null; step = at.step, at = at.parent) {
-    path = formatPathStep(at.shape, step) + path
-  }
-  const half = pathLengthMax / 2
-  if (path.length > pathLengthMax) path = `${path.slice(0, half)}…${path.slice(-half)}`
-  return `state${path}`
-}
-
-function formatPathStep(shape: ObjectShape, step: ReachedObject['step']): string {
-  if (typeof step === 'string') {
-    if (/^[a-z_$][\w$]*$/i.test(step)) return `.${step}`
-    return `[${/^\d+$/.test(step) ? step : JSON.stringify(step)}]`
-  }
-  if (shape.kind === 'Set') return `.values()[${step}]`
-  if (step % 2 === 0) return `.keys()[${step / 2}]`
-  const keys = Map.prototype.keys.call(shape.object)
-  for (let skipped = 1; skipped < step; skipped += 2) keys.next()
-  const key: unknown = keys.next().value
-  return isJsonPrimitive(key) ? `.get(${JSON.stringify(key)})` : `.values()[${(step - 1) / 2}]`
+function itemStep(shape: ObjectShape, at: number): Pick<Path, 'step' | 'via'> {
+  if (shape.kind === 'Set') return { step: at, via: 'values' }
+  if (at % 2 === 0) return { step: at / 2, via: 'keys' }
+  const key = itemAt(shape, at - 1)
+  return isJsonPrimitive(key) ? { step: key, via: 'get' } : { step: (at - 1) / 2, via: 'values' }
 }
 
 export function* decodeGraph(chunks: Iterable<Uint8Array>): Steps<unknown> {
   const tokens = tokensIn(chunks)
   const objects: object[] = []
-  const pace = new Pace(snapshotStepWork)
+  const pace = new Pace(snapshotStepWork())
   const next = (): unknown => {
     const { done, value: token } = tokens.next()
     if (done) throw new SnapshotError("the snapshot's state ends too early")
@@ -174,7 +173,9 @@ export function* decodeGraph(chunks: Iterable<Uint8Array>): Steps<unknown> {
     if (type === 'number') return Number(detail)
     if (type === 'bigint') return BigInt(detail as string)
     if (type === 'same') return objects[detail as number]
-    const object = new constructors[type as ObjectKind]()
+    const object = isBytesKind(type)
+      ? copyBytes(Buffer.from(detail as string, 'base64'), type)
+      : new constructors[type as keyof typeof constructors]()
     objects.push(object)
     return object
   }

@@ -3,12 +3,15 @@
  * decides which values the default snapshot can contain.
  */
 import { inspect, types } from 'node:util'
-import { isBuiltInPrototype } from '../../base/realms.ts'
+import { defineLimit, type Limit } from '../../base/limits.ts'
+import { isBuiltInPrototype, isBytes } from '../../base/realms.ts'
 import { defaultStepWork, workOfBytes } from '../../base/steps.ts'
 
-export type ObjectKind = 'Object' | 'Array' | 'Map' | 'Set' | 'Date'
+export type BytesKind = 'Uint8Array' | 'Buffer'
 
-export const constructors: Readonly<Record<ObjectKind, new () => object>> = {
+export type ObjectKind = 'Object' | 'Array' | 'Map' | 'Set' | 'Date' | BytesKind
+
+export const constructors: Readonly<Record<Exclude<ObjectKind, BytesKind>, new () => object>> = {
   Object,
   Array,
   Map,
@@ -16,7 +19,7 @@ export const constructors: Readonly<Record<ObjectKind, new () => object>> = {
   Date,
 }
 
-/** Describes an object without reading its values, which may be too many for one step. */
+/** Describes an object without reading its properties, which may be too many for one step. */
 export interface ObjectShape {
   readonly object: object
   readonly kind: ObjectKind
@@ -27,14 +30,8 @@ export interface ObjectShape {
   /** The own keys. For a long array, this omits the indexes, which would come first. */
   readonly keys: readonly string[]
   readonly isExtensible: boolean
-}
-
-/** The content of an object. */
-export interface ObjectParts {
-  readonly kind: ObjectKind
-  /** See {@link itemsOf}. */
-  readonly items: readonly unknown[]
-  readonly properties: readonly Property[]
+  /** A Map's keys and values, a Set's values, the time of a Date, or bytes in base64. */
+  readonly columns: readonly (readonly unknown[])[]
 }
 
 export type Property = readonly [key: string, value: unknown, flags: number]
@@ -61,14 +58,14 @@ export function shapeOf(value: object | symbol): ObjectShape | Unsupported {
   if (typeof value !== 'object') return new Unsupported(`is a ${typeof value}`)
   if (types.isProxy(value)) return new Unsupported('is a Proxy')
   const kind = kindOf(value)
+  if (isBytesKind(kind)) return shapeOfBytes(value as Uint8Array, kind)
   const actual = Object.getPrototypeOf(value) as object | null
   const isUsual =
     actual === constructors[kind].prototype || (actual !== null && isBuiltInPrototype(actual, kind))
   const prototype = isUsual ? undefined : actual
   // Refuse class instances, but no other prototype: `object[key] = input` can set `__proto__`.
-  const maker: unknown =
-    prototype && Object.getOwnPropertyDescriptor(prototype, 'constructor')?.value
-  if (typeof maker === 'function') return new Unsupported(`is an instance of ${maker.name}`)
+  const className = prototype ? classNameOf(prototype) : null
+  if (className !== null) return new Unsupported(`is an instance of ${className}`)
   const elements = kind === 'Array' && prototype === undefined ? denseLength(value as unknown[]) : 0
   const keys = elements > 0 ? ['length'] : (Reflect.ownKeys(value) as string[])
   const symbol = keys.find((key) => typeof key === 'symbol')
@@ -78,7 +75,23 @@ export function shapeOf(value: object | symbol): ObjectShape | Unsupported {
   }
   const isExtensible = Object.isExtensible(value)
   const propertyCount = elements + keys.length
-  return { object: value, kind, prototype, propertyCount, keys, isExtensible }
+  const columns = columnsOf(value, kind)
+  return { object: value, kind, prototype, propertyCount, keys, isExtensible, columns }
+}
+
+/** Only the content of bytes counts, because listing their properties would list each byte. */
+function shapeOfBytes(bytes: Uint8Array, kind: BytesKind): ObjectShape | Unsupported {
+  const className = classNameOf(Object.getPrototypeOf(bytes) ?? {})
+  if (className !== kind) return new Unsupported(`is an instance of ${className}`)
+  const text = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString('base64')
+  const properties = { propertyCount: 0, keys: [], isExtensible: true }
+  return { object: bytes, kind, prototype: undefined, ...properties, columns: [[text]] }
+}
+
+/** Returns the name of the class that has this prototype; null if it is an ordinary object. */
+export function classNameOf(prototype: object): string | null {
+  const maker: unknown = Object.getOwnPropertyDescriptor(prototype, 'constructor')?.value
+  return typeof maker === 'function' ? maker.name : null
 }
 
 /** The longest array whose indexes are listed as keys. Creating the key strings is slow. */
@@ -97,68 +110,63 @@ function denseLength(array: readonly unknown[]): number {
   return text === `[ ... ${length} more items, [length]: ${length} ]` ? length : 0
 }
 
-/** Returns the own property at a position. */
-export function propertyOf(shape: ObjectShape, at: number): Property | Unsupported {
-  const { object, propertyCount, keys } = shape
+/** Returns the key of the own property at a position. In a long array, it is a number. */
+export function keyAt({ propertyCount, keys }: ObjectShape, at: number): string | number {
   const elements = propertyCount - keys.length
-  const key = at < elements ? at : (keys[at - elements] as string)
-  const property = Object.getOwnPropertyDescriptor(object, key) as PropertyDescriptor
-  if (property.writable === undefined) {
+  return at < elements ? at : (keys[at - elements] as string)
+}
+
+export function propertyFrom(
+  key: string | number,
+  descriptor: PropertyDescriptor,
+): Property | Unsupported {
+  if (descriptor.writable === undefined) {
     return new Unsupported(`has a getter or setter ${JSON.stringify(String(key))}`)
   }
   const flags =
-    (property.writable ? flag.writable : 0) |
-    (property.enumerable ? flag.enumerable : 0) |
-    (property.configurable ? flag.configurable : 0)
-  return [String(key), property.value, flags]
+    (descriptor.writable ? flag.writable : 0) |
+    (descriptor.enumerable ? flag.enumerable : 0) |
+    (descriptor.configurable ? flag.configurable : 0)
+  return [String(key), descriptor.value, flags]
 }
 
-/** Reads the whole content of an object at once. */
-export function partsOf(value: object | symbol): ObjectParts | Unsupported {
-  const shape = shapeOf(value)
-  if (shape instanceof Unsupported) return shape
-  const properties: Property[] = []
-  for (let at = 0; at < shape.propertyCount; at++) {
-    const property = propertyOf(shape, at)
-    if (property instanceof Unsupported) return property
-    properties.push(property)
-  }
-  return { kind: shape.kind, items: [...itemsOf(shape)], properties }
-}
-
-function kindOf(value: object): ObjectKind {
+export function kindOf(value: object): ObjectKind {
   if (Array.isArray(value)) return 'Array'
+  // This is much faster than the checks below.
+  if (Object.getPrototypeOf(value) === Object.prototype) return 'Object'
   if (types.isMap(value)) return 'Map'
   if (types.isSet(value)) return 'Set'
-  return types.isDate(value) ? 'Date' : 'Object'
+  if (types.isDate(value)) return 'Date'
+  if (isBytes(value)) return Buffer.isBuffer(value) ? 'Buffer' : 'Uint8Array'
+  return 'Object'
 }
 
-/** Estimates the number of values in an object. Only a plain object needs a pass over its keys. */
-export function sizeOf(value: object | symbol): number {
-  if (typeof value !== 'object' || types.isProxy(value)) return 0
-  if (Array.isArray(value)) return value.length
-  if (types.isMap(value)) return 2 * Reflect.get(Map.prototype, 'size', value)
-  if (types.isSet(value)) return Reflect.get(Set.prototype, 'size', value)
-  return ArrayBuffer.isView(value) ? value.byteLength : Object.keys(value).length
+export function isBytesKind(kind: string): kind is BytesKind {
+  return kind === 'Uint8Array' || kind === 'Buffer'
 }
 
-/** Returns the keys and values of a Map alternately, the values of a Set, or the time of a Date. */
-export function itemsOf({ object, kind }: ObjectShape): Iterable<unknown> {
-  if (kind === 'Map') return flattenEntries(Map.prototype.entries.call(object))
-  if (kind === 'Set') return Set.prototype.values.call(object)
-  return kind === 'Date' ? [Date.prototype.getTime.call(object)] : []
+/** Copies bytes into memory of their own, so that they keep no larger buffer alive. */
+export function copyBytes(bytes: Uint8Array, kind: BytesKind): Uint8Array {
+  const copy = new Uint8Array(bytes)
+  return kind === 'Buffer' ? Buffer.from(copy.buffer) : copy
 }
 
-export function itemCountOf({ object, kind }: ObjectShape): number {
-  if (kind === 'Map' || kind === 'Set') return sizeOf(object)
-  return kind === 'Date' ? 1 : 0
+const noColumns: ObjectShape['columns'] = []
+
+function columnsOf(object: object, kind: ObjectKind): ObjectShape['columns'] {
+  const { keys, values } = Map.prototype
+  if (kind === 'Map') return [[...keys.call(object)], [...values.call(object)]]
+  if (kind === 'Set') return [[...Set.prototype.values.call(object)]]
+  return kind === 'Date' ? [[Date.prototype.getTime.call(object)]] : noColumns
 }
 
-function* flattenEntries(entries: Iterable<[unknown, unknown]>): Generator<unknown> {
-  for (const [key, value] of entries) {
-    yield key
-    yield value
-  }
+/** The items are the values of all columns, row by row: a Map's keys and values alternate. */
+export function itemCountOf({ columns }: ObjectShape): number {
+  return columns.length * (columns[0]?.length ?? 0)
+}
+
+export function itemAt({ columns }: ObjectShape, at: number): unknown {
+  return columns[at % columns.length]?.[Math.floor(at / columns.length)]
 }
 
 export function define(object: object, [key, value, flags]: Property): void {
@@ -197,7 +205,7 @@ export class ObjectNumbers {
 }
 
 /** The work budget of one step of a snapshot, which takes a few milliseconds. */
-export const snapshotStepWork: number = 2 * defaultStepWork
+export const snapshotStepWork: Limit = defineLimit('machines.stepWork', 2 * defaultStepWork, 16)
 
 /** Returns the cost of reading or writing a value, in the work units of `Pace`. */
 export function workOf(value: unknown): number {

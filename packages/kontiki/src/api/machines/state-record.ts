@@ -7,9 +7,10 @@ import { ByteReader } from '../../base/byte-reader.ts'
 import { ByteWriter } from '../../base/byte-writer.ts'
 import { finish, Pace, type Steps, workOfBytes } from '../../base/steps.ts'
 import { LocalFailure, snapshotPause } from '../../consensus/state-machine/index.ts'
-import { decodeGraph, encodeGraph } from './state-graph.ts'
-import { splitSnapshot } from './state-snapshot.ts'
-import { decodeTree, encodeTree } from './state-tree.ts'
+import { decodeGraph } from './state-graph.ts'
+import { StateImage } from './state-image.ts'
+import { encodeState, splitSnapshot } from './state-snapshot.ts'
+import { decodeTree } from './state-tree.ts'
 
 /** The functions with which a definition replaces the default snapshot. */
 interface SnapshotFunctions {
@@ -21,10 +22,10 @@ interface SnapshotFunctions {
 export const unrecordedState = ''
 
 /** A larger state is not recorded, because encoding it blocks the event loop. */
-const encodedBytesMax = 4 * 1024 * 1024
+const encodedBytesMax = 16 * 1024 * 1024
 
-/** A state that takes more encoding steps, of a few thousand values each, is not recorded. */
-const encodingStepsMax = 128
+/** The migration of a larger state is tried only once, because comparing the results blocks too. */
+const twiceTriedBytesMax = 4 * 1024 * 1024
 
 /** The size limit of a compressed initial state. The log, snapshots and the status contain it. */
 const compressedBytesMax = 256 * 1024
@@ -72,7 +73,7 @@ export function* copyToMemory(
     // Ignore the error: the next regular snapshot fails in the same way, and reports it.
     return null
   }
-  const isSmall = chunks.reduce((sum, { length }) => sum + length, 0) <= encodedBytesMax
+  const isSmall = chunks.reduce((sum, { length }) => sum + length, 0) <= twiceTriedBytesMax
   return {
     isSmall,
     *copy() {
@@ -87,7 +88,7 @@ export function* copyToMemory(
 /** Throws if no snapshot can contain the state. */
 export function* checkEncodable(state: unknown, { snapshot }: SnapshotFunctions): Steps<void> {
   if (snapshot === undefined) {
-    if ((yield* encodeTree(state)) === null) yield* encodeGraph(state)
+    yield* encodeState(new StateImage(state))
     return
   }
   const pace = new Pace()
@@ -104,22 +105,12 @@ export function areDifferent(one: unknown, other: unknown, functions: SnapshotFu
 function encodeSmallState(state: unknown, { snapshot }: SnapshotFunctions): EncodedState | null {
   try {
     if (snapshot !== undefined) return joinChunks('own', snapshot(state as never))
-    const tree = finishWithinStepLimit(encodeTree(state))
-    return tree === null
-      ? joinChunks('graph', finishWithinStepLimit(encodeGraph(state)))
-      : joinChunks('tree', tree)
+    const { isGraph, chunks } = finish(encodeState(new StateImage(state), encodedBytesMax))
+    return joinChunks(isGraph ? 'graph' : 'tree', chunks)
   } catch {
     // Ignore the error: if the state cannot be encoded, the next regular snapshot reports it.
     return null
   }
-}
-
-function finishWithinStepLimit<Result>(steps: Steps<Result>): Result {
-  for (let left = encodingStepsMax; left > 0; left--) {
-    const step = steps.next()
-    if (step.done === true) return step.value
-  }
-  throw new RangeError('the state has too many values')
 }
 
 function joinChunks(format: string, chunks: Iterable<Uint8Array>): EncodedState | null {

@@ -1,12 +1,10 @@
-/**
- * The default snapshot of `defineMachine`. Commands change the state in place, so they must wait
- * while the state is encoded. Encoding takes several steps, but never waits for the disk.
- */
+/** The default snapshot of `defineMachine`. Encoding takes several steps, and waits for no disk. */
 import { bytesEqual } from '../../base/bytes.ts'
 import type { Steps } from '../../base/steps.ts'
 import { firstChunkOf, jsonCodec, snapshotPause } from '../../consensus/state-machine/index.ts'
 import { encodeGraph } from './state-graph.ts'
-import { encodeTree } from './state-tree.ts'
+import type { StateImage } from './state-image.ts'
+import { encodeTree, needsGraphFormatError } from './state-tree.ts'
 
 /**
  * The first chunk of a snapshot in format 2. It looks like a list of active features, so a release
@@ -14,63 +12,52 @@ import { encodeTree } from './state-tree.ts'
  */
 const graphFormatMarker = jsonCodec().encode({ version: 1, names: ['snapshot format 2'] })
 
-interface EncodedState {
+export interface EncodedState {
   readonly isGraph: boolean
   readonly chunks: readonly Uint8Array[]
 }
 
-function* encodeState(state: unknown): Steps<EncodedState> {
-  const tree = yield* encodeTree(state)
-  return { isGraph: tree === null, chunks: tree ?? (yield* encodeGraph(state)) }
-}
-
-/** Encodes a state in steps. Either the snapshot's reader or a waiting command drives them. */
-export class StateEncoding {
-  readonly #steps: Steps<EncodedState>
-  readonly #onEnd: () => void
-  #outcome: EncodedState | { readonly error: unknown } | null = null
-
-  /** `ended` is called when the state may change again. */
-  constructor(state: unknown, ended: () => void) {
-    this.#steps = encodeState(state)
-    this.#onEnd = ended
-  }
-
-  /** Runs the remaining steps. An encoding error is thrown by `chunks`, not here. */
-  *complete(): Steps<void> {
-    while (this.#step() === null) yield
-  }
-
-  /** Returns the snapshot. `active` is the chunk with the active features. */
-  *chunks(active: Uint8Array): Generator<Uint8Array> {
-    let outcome = this.#step()
-    for (; outcome === null; outcome = this.#step()) yield snapshotPause
-    if ('error' in outcome) throw outcome.error
-    if (outcome.isGraph) yield graphFormatMarker
-    yield active
-    yield* outcome.chunks
-  }
-
-  #step(): EncodedState | { readonly error: unknown } | null {
-    if (this.#outcome !== null) return this.#outcome
-    try {
-      this.#outcome = this.#steps.next().value ?? null
-    } catch (error) {
-      this.#outcome = { error }
-    }
-    if (this.#outcome !== null) this.#onEnd()
-    return this.#outcome
+/** Encodes a state in format 1 if that restores it exactly. Throws if it exceeds `bytesMax`. */
+export function* encodeState(image: StateImage, bytesMax: number = Infinity): Steps<EncodedState> {
+  try {
+    return { isGraph: false, chunks: yield* collect(encodeTree(image), bytesMax) }
+  } catch (error) {
+    if (error !== needsGraphFormatError) throw error
+    return { isGraph: true, chunks: yield* collect(encodeGraph(image), bytesMax) }
   }
 }
 
-/**
- * Splits a snapshot of `defineMachine` into its features and its state. `counted` gets
- * the total bytes of the state's chunks while they are read.
- */
-export function splitSnapshot(
-  all: Iterable<Uint8Array>,
-  counted: (bytes: number) => void = () => {},
-): Pick<EncodedState, 'isGraph'> & {
+function* collect(chunks: Iterable<Uint8Array>, bytesMax: number): Steps<Uint8Array[]> {
+  const all: Uint8Array[] = []
+  let bytes = 0
+  for (const chunk of chunks) {
+    bytes += chunk.length
+    if (bytes > bytesMax) throw new RangeError(`the state has more than ${bytesMax} bytes`)
+    if (all.length > 0) yield
+    if (chunk.length > 0) all.push(chunk)
+  }
+  return all
+}
+
+/** Returns the snapshot, with a pause for each step of `encoding`. `header` has the features. */
+export function* snapshotChunks(
+  header: Uint8Array,
+  encoding: Steps<EncodedState>,
+): Generator<Uint8Array> {
+  let step: IteratorResult<void, EncodedState>
+  try {
+    for (step = encoding.next(); step.done !== true; step = encoding.next()) yield snapshotPause
+  } finally {
+    // The reader may have abandoned the snapshot.
+    encoding.return(undefined as never)
+  }
+  if (step.value.isGraph) yield graphFormatMarker
+  yield header
+  yield* step.value.chunks
+}
+
+/** Splits a snapshot of `defineMachine` into its features and its state. */
+export function splitSnapshot(all: Iterable<Uint8Array>): Pick<EncodedState, 'isGraph'> & {
   readonly active: Uint8Array
   readonly rest: Iterable<Uint8Array>
 } {
@@ -78,12 +65,6 @@ export function splitSnapshot(
   const first = firstChunkOf(iterator)
   const isGraph = bytesEqual(first, graphFormatMarker)
   const active = isGraph ? firstChunkOf(iterator) : first
-  let bytes = 0
-  const next = (): IteratorResult<Uint8Array> => {
-    const result = iterator.next()
-    bytes += result.value?.length ?? 0
-    counted(bytes)
-    return result
-  }
-  return { isGraph, active, rest: { [Symbol.iterator]: () => ({ next }) } }
+  // Without `return`, a loop that ends early leaves the remaining chunks to the caller.
+  return { isGraph, active, rest: { [Symbol.iterator]: () => ({ next: () => iterator.next() }) } }
 }

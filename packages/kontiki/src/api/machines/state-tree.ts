@@ -6,15 +6,15 @@
  */
 import { Pace, type Steps, workOfBytes } from '../../base/steps.ts'
 import { SnapshotError } from '../../consensus/state-machine/index.ts'
+import type { StateImage } from './state-image.ts'
 import {
   define,
   flag,
   hasIdentity,
-  itemsOf,
+  itemAt,
+  itemCountOf,
   ObjectNumbers,
   type ObjectShape,
-  propertyOf,
-  shapeOf,
   snapshotStepWork,
   Unsupported,
   workOf,
@@ -23,30 +23,30 @@ import {
 /** The deepest nesting of JSON that all releases can read. */
 const depthMax = 200
 
-/** Thrown to stop encoding at the first value that this format cannot restore exactly. */
-const needsGraphFormatError = new Error('the state needs format 2')
+/** Thrown at the first value that this format cannot restore exactly. */
+export const needsGraphFormatError: Error = new Error('the state needs format 2')
 
-/** Returns the state in format 1; null if that would not restore it exactly. */
-export function* encodeTree(state: unknown): Steps<Uint8Array[] | null> {
-  const writer = new TreeWriter()
-  try {
-    yield* writer.write('', state, depthMax) ?? []
-  } catch (error) {
-    if (error === needsGraphFormatError) return null
-    throw error
-  }
-  writer.endChunk()
-  return writer.chunks
+type Chunks = Generator<Uint8Array, void, void>
+
+/** Yields the state in format 1. Throws {@link needsGraphFormatError}. */
+export function* encodeTree(image: StateImage): Chunks {
+  const writer = new TreeWriter(image)
+  yield* writer.write('', image.root, depthMax) ?? []
+  yield writer.endChunk()
 }
 
 class TreeWriter {
-  readonly chunks: Uint8Array[] = []
+  readonly #image: StateImage
   readonly #seenObjects = new ObjectNumbers()
-  readonly #pace = new Pace(snapshotStepWork)
+  readonly #pace = new Pace(snapshotStepWork())
   #text = ''
 
-  /** Writes `before`, then the value. Returns the remaining steps; null for most primitives. */
-  write(before: string, value: unknown, depth: number): Steps<void> | null {
+  constructor(image: StateImage) {
+    this.#image = image
+  }
+
+  /** Writes `before`, then the value. Returns the remaining chunks; null for most primitives. */
+  write(before: string, value: unknown, depth: number): Chunks | null {
     this.#text += before
     const isStepOver = this.#pace.spend(workOf(value))
     if (hasIdentity(value)) return this.#writeObject(value, depth, isStepOver)
@@ -55,19 +55,21 @@ class TreeWriter {
     return isStepOver ? this.#endStep() : null
   }
 
-  endChunk(): void {
-    if (this.#text !== '') this.chunks.push(new TextEncoder().encode(this.#text))
+  endChunk(): Uint8Array {
+    const bytes = new TextEncoder().encode(this.#text)
     this.#text = ''
+    return bytes
   }
 
-  *#endStep(): Steps<void> {
+  *#endStep(): Chunks {
     yield this.endChunk()
   }
 
-  *#writeObject(value: object | symbol, depth: number, isStepOver: boolean): Steps<void> {
+  *#writeObject(value: object | symbol, depth: number, isStepOver: boolean): Chunks {
     if (isStepOver) yield this.endChunk()
-    const shape = shapeOf(value)
-    if (shape instanceof Unsupported || !isPlainContainer(shape)) throw needsGraphFormatError
+    const image = this.#image
+    const shape = image.shapeOf(value)
+    if (shape instanceof Unsupported || !isPlainContainer(image, shape)) throw needsGraphFormatError
     if (this.#seenObjects.get(value) !== undefined) throw needsGraphFormatError
     this.#seenObjects.add(value)
     const { kind, keys, propertyCount } = shape
@@ -77,15 +79,14 @@ class TreeWriter {
     if (depth < levels) throw needsGraphFormatError
     this.#text += open
     let at = 0
-    for (const item of itemsOf(shape)) {
+    for (const itemCount = itemCountOf(shape); at < itemCount; at++) {
       const before = isPairs && at % 2 === 0 ? pairStart(at) : at > 0 ? ',' : ''
-      const rest = this.write(before, item, depth - levels)
+      const rest = this.write(before, itemAt(shape, at), depth - levels)
       if (rest !== null) yield* rest
-      at += 1
     }
     // A Map or Set has no properties, and the length of an array is not written.
     for (; at < propertyCount - (kind === 'Array' ? 1 : 0); at++) {
-      const property = propertyOf(shape, at)
+      const property = image.propertyOf(shape, at)
       if (property instanceof Unsupported || property[2] !== flag.all) throw needsGraphFormatError
       const [key, member] = property
       let before = at > 0 ? ',' : ''
@@ -118,12 +119,12 @@ export function isJsonPrimitive(value: unknown): boolean {
 }
 
 /** Whether a shape is what a literal, `new Map(entries)` or `new Set(values)` would create. */
-function isPlainContainer(shape: ObjectShape): boolean {
+function isPlainContainer(image: StateImage, shape: ObjectShape): boolean {
   const { kind, prototype, propertyCount, isExtensible } = shape
-  if (kind === 'Date' || prototype !== undefined || !isExtensible) return false
+  if (!(kind in containerNotations) || prototype !== undefined || !isExtensible) return false
   if (kind !== 'Array') return kind === 'Object' || propertyCount === 0
   // An ordinary array has `length` as its last key, directly after its elements.
-  const last = propertyOf(shape, propertyCount - 1)
+  const last = image.propertyOf(shape, propertyCount - 1)
   if (last instanceof Unsupported) return false
   const [key, length, flags] = last
   return key === 'length' && length === propertyCount - 1 && flags === flag.writable
@@ -149,7 +150,7 @@ export function* decodeTree(chunks: Iterable<Uint8Array>): Steps<unknown> {
   const root: unknown[] = []
   const outer: OpenContainer[] = []
   let open: OpenContainer | undefined = { value: root, hasKeys: false, key: null }
-  const pace = new Pace(snapshotStepWork)
+  const pace = new Pace(snapshotStepWork())
   for (const chunk of chunks) {
     const text = new TextDecoder().decode(chunk)
     for (let at = 0, end = 0; at < text.length && open !== undefined; at = end) {

@@ -13,6 +13,7 @@ import { types } from 'node:util'
 import { isPlainObject } from '../../base/realms.ts'
 import { textOf } from '../../consensus/state-machine/index.ts'
 import { quoted, warnOnce } from '../settings/index.ts'
+import type { Preserve } from './draft-commit.ts'
 import { define, flag } from './state-objects.ts'
 
 export interface Upgrade {
@@ -26,11 +27,18 @@ export interface Upgrade {
   readonly migrations: readonly (readonly [version: number, migrate: (state: never) => unknown])[]
 }
 
-/** Returns the state for the new version. Changes `old`. Throws if a migration fails. */
-export function upgradeState(old: unknown, { before, after, migrations }: Upgrade): unknown {
+/**
+ * Returns the state for the new version. Changes `old`. Throws if a migration fails. `preserve` is
+ * called for new fields, but not for the changes of a migration.
+ */
+export function upgradeState(
+  old: unknown,
+  { before, after, migrations }: Upgrade,
+  preserve: Preserve = () => {},
+): unknown {
   const initial = after()
   const oldFields = isPlainObject(old) ? Object.keys(old) : []
-  let state = withNewFields(old, before, initial)
+  let state = withNewFields(old, before, initial, preserve)
   if (migrations.length === 0) return state
   for (const [version, migrate] of migrations) state = runMigration(state, version, migrate)
   if (initial === undefined) return state
@@ -49,7 +57,7 @@ export function upgradeState(old: unknown, { before, after, migrations }: Upgrad
     }
   }
   // Add the new fields again, because a migration may have replaced the objects that had them.
-  return withNewFields(state, before, after())
+  return withNewFields(state, before, after(), preserve)
 }
 
 function runMigration(
@@ -80,6 +88,7 @@ function withNewFields(
   state: unknown,
   before: unknown,
   after: unknown,
+  preserve: Preserve,
   seen: Set<unknown> = new Set(),
 ): unknown {
   if (!isPlainObject(state) || !isPlainObject(after) || seen.has(after)) return state
@@ -93,11 +102,12 @@ function withNewFields(
     const isSpoilt = isNew && Number.isNaN(state[key]) && !Number.isNaN(initial)
     if (isSpoilt) warnOfUninitializedField(key)
     const isKept = isThere && !isSpoilt
-    const value = isKept ? withNewFields(state[key], older, initial, seen) : initial
+    const value = isKept ? withNewFields(state[key], older, initial, preserve, seen) : initial
     if (!isNew && Object.is(value, state[key])) continue
     if (!Object.isExtensible(changed)) changed = { ...state }
     // Move a new field to the end, so that all servers have the same key order. A server may have
     // the field already, if it has replayed a log that lacks the initial states.
+    preserve(changed, [key])
     if (isNew) delete changed[key]
     define(changed, [key, value, flag.all])
   }

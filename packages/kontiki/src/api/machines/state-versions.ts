@@ -21,11 +21,12 @@ import {
   type InitialStates,
   includesFeatures,
   LocalFailure,
-  markAllUsed,
   textOf,
 } from '../../consensus/state-machine/index.ts'
 import { quoted } from '../settings/index.ts'
+import type { Preserve } from './draft-commit.ts'
 import type { AnyDefinition } from './machine-definition.ts'
+import { format2Feature, includesProgram, runFeatures } from './machine-features.ts'
 import {
   areDifferent,
   checkEncodable,
@@ -35,12 +36,6 @@ import {
   unrecordedState,
 } from './state-record.ts'
 import { missingFields, type Upgrade, upgradeState } from './state-upgrade.ts'
-
-/**
- * The built-in feature that enables initial states in activation entries, timestamps in commands,
- * and results with more types than JSON has.
- */
-export const format2Feature = 'defineMachine format 2'
 
 const unrecordedText =
   'the log cannot contain the result of state(), which is too large, or has values that a ' +
@@ -83,9 +78,8 @@ export class StateVersions {
   }
 
   /** Whether an activation would run migrations. */
-  migrates(activation: Activation): boolean {
-    const { active } = this.#features
-    return active !== null && this.#migrations(active, activation).length > 0
+  migrates(activation: Activation, from: Features | null = this.#features.active): boolean {
+    return from !== null && this.#migrations(from, activation).length > 0
   }
 
   /**
@@ -121,12 +115,17 @@ export class StateVersions {
   }
 
   /** Returns the state after an entry that has activated new features. */
-  activated(state: unknown, previous: Features | null, record: string | undefined): unknown {
+  activated(
+    state: unknown,
+    previous: Features | null,
+    record: string | undefined,
+    preserve: Preserve,
+  ): unknown {
     const active = this.#features.active as Features
     // Stored logs have activations from before `format2Feature`, which left the state unchanged.
     if (!this.#features.has(format2Feature)) return state
-    // Keep the state if the entry only changes which features are marked as unused.
-    if (includesFeatures(previous && markAllUsed(previous), markAllUsed(active))) return state
+    // Keep the state if the entry only changes how commands run, or which are marked as unused.
+    if (previous !== null && includesProgram(previous, active)) return state
     // Take a snapshot, because a later program cannot replay entries without a baseline.
     if (previous !== null && this.baseline === null) this.#features.onSnapshotWanted()
     let next = state
@@ -135,11 +134,14 @@ export class StateVersions {
       // Use the logged initial state only if it differs, so the program keeps its own objects.
       if (record && record !== recordState(state, this.#definition)) next = this.#decode(record)
     } else if (
-      includesFeatures({ ...previous, names: [...previous.names, format2Feature] }, active)
+      includesFeatures(
+        { ...previous, names: [...previous.names, format2Feature, ...runFeatures] },
+        active,
+      )
     ) {
       // The entry activates only `format2Feature`, which must not change the state.
       isExact = false
-    } else next = this.#upgradeOrFail(state, previous, record)
+    } else next = this.#upgradeOrFail(state, previous, record, preserve)
     if (record !== undefined) {
       this.baseline = { record: record || (this.baseline?.record ?? unrecordedState), isExact }
     }
@@ -149,12 +151,19 @@ export class StateVersions {
   /** Returns why this program's `state()` does not fit the current state; null if it does. */
   problemOf(state: unknown, isRestored: boolean): string | null {
     const { active, known } = this.#features
+    const late = active && this.#lateMigration(active)
+    if (late) {
+      return (
+        `migrate[${late}] was added after version ${late} became active, so it would never run; ` +
+        `increase version, and move it to migrate[${known.version + 1}]`
+      )
+    }
     if (active === null || known.version > active.version) {
       const isRecorded = this.offered(state, isRestored)[''] !== unrecordedState
       return isRecorded ? null : this.#problemOfUnrecorded(state)
     }
     // The activation of a new command also adds fields.
-    if (!includesFeatures(markAllUsed(active), known)) return null
+    if (!includesProgram(active, known)) return null
     const record = this.baseline?.record ?? unrecordedState
     if (record === unrecordedState || this.#hasOwnRestore) return null
     const field = this.#missingField(record, state)
@@ -164,6 +173,15 @@ export class StateVersions {
       'it became active; increase version, so that the field is added; in development, you can ' +
       'also delete the data directory'
     )
+  }
+
+  /** Returns the version of a migration that the cluster has passed without having it. */
+  #lateMigration(active: Features): string | undefined {
+    // The activations from before `format2Feature` list no migrations.
+    if (!this.#features.has(format2Feature)) return undefined
+    return Object.keys(this.#definition.migrate ?? {}).find((key) => {
+      return Number(key) <= active.version && !this.#features.has(`migrate.${key}`)
+    })
   }
 
   /** The log must contain the initial state of a new version, unless it has never had one. */
@@ -197,10 +215,15 @@ export class StateVersions {
     return this.#hasOwnRestore && Object(state) === state && this.#definition.state() === state
   }
 
-  #upgradeOrFail(state: unknown, previous: Features, record: string | undefined): unknown {
+  #upgradeOrFail(
+    state: unknown,
+    previous: Features,
+    record: string | undefined,
+    preserve: Preserve,
+  ): unknown {
     const active = this.#features.active as Features
     try {
-      return upgradeState(state, this.#planUpgrade(previous, active, record))
+      return upgradeState(state, this.#planUpgrade(previous, active, record), preserve)
     } catch (cause) {
       const problem = `the state cannot be brought to version ${active.version}: ${textOf(cause)}`
       throw new LocalFailure(`${problem}; correct the migration, and start all servers again`, {

@@ -58,7 +58,8 @@ export const closeSteps: WeakMap<object, CloseStep> = new WeakMap()
  * show the reason to any caller, so it must contain no path and no data.
  */
 export function whyUnhealthy(status: ServerStatus): string | null {
-  return whyOutOfService(status) ?? whyReplayIsPending(status) ?? whyDatabaseRefuses(status)
+  const whyItRefuses = status.dispute ?? whyDatabaseRefuses(status)
+  return whyOutOfService(status) ?? whyReplayIsPending(status) ?? whyItRefuses
 }
 
 function whyDatabaseRefuses({ machine }: ServerStatus): string | null {

@@ -75,6 +75,8 @@ export class Repairs {
   readonly #progress = new RepairProgress()
   /** The condition of the on-disk state machines. Unless intact, they have to be replaced. */
   #machineState: 'intact' | 'damaged' | 'diverged' = 'intact'
+  /** Whether the file `diverged` asks for another member's state, which may be one in memory. */
+  #isMarkedDiverged = false
   #hasReplacedState = false
   /** The code of the current warning about a failing state fetch; null if there is none. */
   #fetchWarning: string | null = null
@@ -122,9 +124,8 @@ export class Repairs {
   /** The damage of the on-disk state machines that the start has found; null if there is none. */
   get damageAtStart(): Error | null {
     const { directory, machineFiles } = this.#parts.data
-    if (machineFiles === undefined) return null
     if (directory?.divergedAt === 'pending') return lostFiles('differ from those of the majority')
-    return machineFiles.damage ?? machineFiles.syncDamage
+    return machineFiles === undefined ? null : (machineFiles.damage ?? machineFiles.syncDamage)
   }
 
   /** Handles the damage that the start has found, and begins the background checks. */
@@ -138,12 +139,12 @@ export class Repairs {
       this.#progress.enter({ kind: 'catchingUp', repair: { damage: earlier, plan: 'rebuildLog' } })
     }
     const { damageAtStart } = this
-    const hasDiverged = directory.divergedAt === 'pending'
+    this.#isMarkedDiverged = directory.divergedAt === 'pending'
     if (damage !== null) {
       if (damageAtStart !== null) this.#machineState = 'damaged'
       this.#foundUnusableLog(damage)
     } else if (damageAtStart !== null) this.#member.replica()?.fail(damageAtStart)
-    if (hasDiverged && this.#machineState === 'damaged') this.#machineState = 'diverged'
+    if (this.#isMarkedDiverged && this.#machineState === 'damaged') this.#machineState = 'diverged'
     this.#checkLater(directory)
   }
 
@@ -261,7 +262,7 @@ export class Repairs {
     const facts: RepairFacts = {
       rebuild: plan.rebuild,
       voters: this.#voters,
-      state: data.machineFiles === undefined ? 'none' : state,
+      state: data.machineFiles === undefined && !this.#isMarkedDiverged ? 'none' : state,
       isStale: this.isWaiting && this.#progress.repair?.plan === 'rejoin',
       hasReplacedState: this.#hasReplacedState,
       hasDivergedRecently: clock.now() - Number(divergedAt) < divergenceMemoryMs,
@@ -311,7 +312,8 @@ export class Repairs {
       return
     }
     try {
-      runnerOf(plan.machine).reset()
+      // A member that was marked at its start has applied nothing.
+      if (!this.#isMarkedDiverged) runnerOf(plan.machine).reset()
     } catch (error) {
       done(error as Error)
       return
@@ -384,9 +386,11 @@ export class Repairs {
     const replaced = this.#onStepDone(() => {
       if (this.#machineState === 'diverged') this.#directory.noteDivergence(Math.floor(clock.now()))
       this.#machineState = 'intact'
+      this.#isMarkedDiverged = false
       then()
     })
-    data.machineFiles?.replace(replaced, plan === 'swapFiles')
+    if (data.machineFiles === undefined) replaced(null)
+    else data.machineFiles.replace(replaced, plan === 'swapFiles')
   }
 
   /** Reopens the state machines' files. If they are damaged, the new replica fetches the state. */
@@ -481,7 +485,7 @@ export class Repairs {
     const check = this.#onStepDone(() => {
       if (!this.isWaiting) {
         this.#recordCommitted()
-        this.#member.replica()?.replay?.tick()
+        this.#member.replica()?.tick()
         this.#member.checked()
         this.#checkFiles(directory)
         this.#checkMachines(directory)

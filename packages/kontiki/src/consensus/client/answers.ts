@@ -5,6 +5,7 @@
  */
 import { unreachable } from '../../base/assert.ts'
 import type { KontikiErrorCode, Outcome } from '../../base/errors.ts'
+import { divergedMark, undoneMark } from '../../base/failure-marks.ts'
 import { waitsForSpace } from '../../base/space.ts'
 import {
   type ClientMethod,
@@ -86,8 +87,10 @@ export class Answers {
     if (operation.session !== null) operation.session.touchedAt = link.heardAt
     if (message.status === 'ok') this.#parts.succeed(operation, resultOf(message))
     else {
-      const problem = `the state machine failed at the command: ${message.message}`
-      this.#parts.fail(operation, 'COMMAND_FAILED', problem, 'applied')
+      const isUndone = message.message.startsWith(undoneMark)
+      const cause = message.message.slice(isUndone ? undoneMark.length : 0)
+      const problem = `the state machine failed at the command: ${cause}`
+      this.#parts.fail(operation, 'COMMAND_FAILED', problem, isUndone ? 'notApplied' : 'applied')
     }
     if (endsSearch || operation.timeouts > 0) this.#parts.recovered()
   }
@@ -204,7 +207,8 @@ export class Answers {
   }
 
   #onFailure(operation: ClientOperation, message: ClientResponseMessage): void {
-    const code = failureCodes[message.status] ?? 'REFUSED'
+    const refusal = message.message.startsWith(divergedMark) ? 'DIVERGED' : 'REFUSED'
+    const code = failureCodes[message.status] ?? refusal
     const why = message.message === '' ? 'the server gave no reason' : message.message
     const problem = `${operation.title} was refused: ${why}`
     // The state machine rejected the command, and the session stores that result. Every other

@@ -47,7 +47,7 @@ export class Application {
   *restore(chunks: Iterable<Uint8Array>, snapshot: Snapshot): Steps<void> {
     const { id, driver, sessions, applier, disks, checks, catchUp, service, events } = this.#parts
     if (this.#parts.lacksState) return
-    const read = checks.comparison?.restoring()
+    const read = checks.machines?.restoring()
     const sender = leaderIdOf(driver.state) ?? id
     this.#isRestoring = true
     disks?.restoring(snapshot)
@@ -57,10 +57,9 @@ export class Application {
     disks?.restoring(null)
     const isMixed = origin !== id && disks?.didRestoreKeepFiles === true
     checks.digests?.restored(isMixed ? mixedOrigin : origin)
-    checks.comparison?.restored(origin, snapshot.size)
+    checks.machines?.restored(snapshot.lastIndex, origin, snapshot.size)
     applier.restored(snapshot.lastIndex, snapshot.lastTerm)
     catchUp.update()
-    checks.replay?.restored(snapshot.lastIndex)
     events.restored?.(snapshot)
     service.restored(snapshot.lastIndex)
   }
@@ -68,10 +67,11 @@ export class Application {
   /** Applies an entry, or its next step. The result tells the driver how to go on. */
   apply(entry: Entry): 'snapshot' | 'unfinished' | 'waiting' | 'finished' | 'settled' | undefined {
     const { driver, sessions, applier, disks, checks, catchUp, service, events } = this.#parts
-    if (this.#isRestoring) return disks === null ? 'unfinished' : 'waiting'
+    const mustWait = disks !== null || this.#parts.lacksState
+    if (this.#isRestoring) return mustWait ? 'waiting' : 'unfinished'
     const wasApplying = sessions.isApplying
     if (this.#parts.snapshotWait.step()) return 'snapshot'
-    checks.comparison?.beforeApply()
+    checks.machines?.beforeApply()
     const outcome = applier.applyStep(entry)
     if (outcome === null) return disks?.consumeWaitFlag() === true ? 'waiting' : 'unfinished'
     disks?.checkApplied(entry.index)
@@ -81,9 +81,13 @@ export class Application {
     if (driver.isStopped) return progress
     if (catchUp.copy !== 'current') catchUp.update()
     const mayBeWrong = disks?.mayBeWrong(entry, outcome) ?? false
-    events.applied?.(entry, outcome, mayBeWrong)
+    const needsAgreement = sessions.definedResultOf(entry.index, outcome) !== null
+    events.applied?.(entry, outcome, mayBeWrong || needsAgreement)
     service.applied(entry, outcome, mayBeWrong)
     this.#parts.observations.observer?.scheduleReport()
-    return progress
+    if (checks.machines?.claimSnapshot() !== true) return progress
+    // End the batch, so that the snapshot is that of this entry on all servers.
+    driver.takeSnapshot()
+    return 'finished'
   }
 }

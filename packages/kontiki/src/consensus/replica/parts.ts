@@ -62,7 +62,7 @@ export interface ReplicaParts {
   readonly events?: Partial<ReplicaEvents>
   /** An entry that was committed before the start, if one is known. Its loss is reported. */
   readonly committed?: { readonly index: LogIndex; readonly term: Term } | null
-  /** Keeps what a replay must reproduce. The caller then calls `replay.tick` every second. */
+  /** Keeps what a replay must reproduce. The caller then calls `tick` every second. */
   readonly replayStorage?: ReplayStorage | undefined
   /** The on-disk state machines are lost. The replica fetches a full snapshot first. */
   readonly lacksState?: boolean

@@ -1,6 +1,6 @@
 /**
- * Replay records: what a server had computed after one entry. Servers store them, and send them to
- * each other. docs/internals/formats.md describes the format.
+ * Replay records: what a server had computed after one entry.
+ * docs/internals/formats.md describes the format.
  */
 import { ByteReader } from '../../base/byte-reader.ts'
 import { ByteWriter } from '../../base/byte-writer.ts'

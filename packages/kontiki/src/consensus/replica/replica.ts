@@ -47,7 +47,8 @@ import type { Reply } from './responses.ts'
 import { SnapshotWait } from './snapshot-wait.ts'
 import { type SnapshotParts, snapshotOptions } from './snapshots.ts'
 import { StateChecks } from './state-checks.ts'
-import { answerStateRequest, needsStateReadIdMin, StateFetch } from './state-fetch.ts'
+import { needsStateReadIdMin, StateFetch } from './state-fetch.ts'
+import { StateRequests } from './state-requests.ts'
 import { digestText, RecentEvents, type ServerRole, type ServerStatus, statusOf } from './status.ts'
 import { hasPlausibleTerm } from './term-limit.ts'
 
@@ -76,6 +77,7 @@ export class Replica {
   readonly #administration: Administration
   readonly #observations: Observations
   readonly #recentEvents = new RecentEvents()
+  readonly #stateRequests = new StateRequests()
   readonly #createdAt: number
   #directReads = 0
   #lastId = 0
@@ -109,7 +111,7 @@ export class Replica {
     this.fetch = store === undefined ? null : new StateFetch(this.#server, parts.transport, store)
     this.catchUp = this.#makeCatchUp()
     this.#checks = this.#makeChecks()
-    this.replay = this.#checks.replay
+    this.replay = (parts.replayStorage && this.#checks.machines?.replay) ?? null
     this.#snapshotWait = new SnapshotWait(
       this.#runner,
       () => parts.clock.now(),
@@ -152,7 +154,7 @@ export class Replica {
     if (stored > this.state.log.lastIndex && !isRebuilding(this.state)) {
       this.#server.fail(foreignFiles(`have entry ${stored}, which the log lacks`))
     }
-    if (!this.isStopped) this.#checks.comparison?.started()
+    if (!this.isStopped) this.#checks.machines?.started()
   }
 
   /**
@@ -187,16 +189,20 @@ export class Replica {
         this.#server.receive(this.replay.postponeSnapshot(message))
       } else this.#server.receive(message)
       this.#observations.observer?.received(message)
+      if (!this.isStopped) this.#checks.machines?.heard()
     } else this.counters.termLeaps += 1
   }
 
   /**
-   * Answers a request of a client, from the network or from this process. `reply` is called once,
+   * Answers a request of a client, from the network or from this process. `given` is called once,
    * possibly before this call returns. It is not called if the replica fails or is suspended, or if
    * its process ends.
    */
-  handleClient(request: ClientRequestMessage, reply: Reply): void {
+  handleClient(request: ClientRequestMessage, given: Reply): void {
     if (this.#server.isSuspended) return
+    const answers = this.#checks.machines?.answers
+    const reply = answers === undefined ? given : answers.guard(request, given)
+    if (reply === null) return
     if (request.kind === 'clientRequest') this.#commands.handle(request, reply)
     else this.#service.handle(request, reply)
   }
@@ -217,6 +223,11 @@ export class Replica {
    */
   get driver(): Pick<RaftDriver, 'charge' | 'propose' | 'changeMembership' | 'transfer'> {
     return this.#server
+  }
+
+  /** Must be called every second, to check the states of a program's state machines in a pause. */
+  tick(): void {
+    this.#checks.machines?.tick()
   }
 
   /** Takes a snapshot now, if there are new entries and no snapshot is in progress. */
@@ -307,7 +318,8 @@ export class Replica {
     const moved = own && own !== this.#addressOf(status.id) ? { configuredAddress: own } : {}
     const measured = this.#parts.measured?.()
     const reads = this.#service.queriesServed + this.#directReads
-    const replay = this.replay?.isPending === true && { checksReplay: true }
+    const replay = this.#checks.machines?.isPending === true && { checksReplay: true }
+    const dispute = this.#checks.machines?.dispute ?? null
     const notCurrent = this.catchUp.problem
     return {
       ...status,
@@ -315,6 +327,7 @@ export class Replica {
       ...moved,
       ...measured,
       ...replay,
+      ...(dispute !== null && { dispute }),
       ...(this.#checks.digests?.isUndecided && { resultsDiffer: true }),
       reads,
       watchesWaiting: this.#service.watchesWaiting,
@@ -355,6 +368,7 @@ export class Replica {
     this.#server.suspend()
     this.#administration.forget()
     this.#service.forget()
+    this.#checks.machines?.answers.end(null)
   }
 
   /** After data loss: becomes a follower that may not vote until it has an entry of this term. */
@@ -393,6 +407,7 @@ export class Replica {
     this.#server.close()
     this.#administration.close()
     this.#service.close()
+    this.#checks.machines?.answers.end('the server was closed')
     if (!wasStopped) this.#roleChanged('stopped', this.state.currentTerm, null, 'it was closed')
   }
 
@@ -404,6 +419,7 @@ export class Replica {
     this.#server.close()
     this.#administration.close()
     this.#service.close()
+    this.#checks.machines?.answers.end('the server was closed')
     beginRepair()
     this.#roleChanged('follower', this.state.currentTerm, null, 'its data is being replaced')
   }
@@ -461,6 +477,7 @@ export class Replica {
     }
     this.#administration.forget()
     this.#service.forget()
+    this.#checks.machines?.answers.end(null)
     this.#service.close()
     this.#roleChanged('stopped', this.state.currentTerm, null, error.message)
     this.#events.stopped?.(error)
@@ -490,7 +507,10 @@ export class Replica {
       lacksState: this.fetch !== null,
       now: () => this.#parts.clock.now(),
       changed: () => {
-        if (this.catchUp.copy === 'current') this.#checkProgram()
+        if (this.catchUp.copy === 'current') {
+          this.#checkProgram()
+          this.#checks.machines?.caughtUp()
+        }
         this.#events.catchUpChanged?.()
       },
     })
@@ -512,6 +532,7 @@ export class Replica {
       runner: this.#runner,
       sessions: this.#machine,
       disks: this.#diskMachines,
+      catchUp: this.catchUp,
       isChanging: () => this.#application.isChanging,
     })
   }
@@ -552,10 +573,11 @@ export class Replica {
   #receiveState(message: StateMessage, from: ServerId): void {
     if (this.isStopped) return
     const { transport } = this.#parts
-    const parts = { driver: this.#server, transport, hasState: this.fetch === null }
+    const isAllOnDisk = this.#diskMachines !== null && this.#checks.machines === null
+    const parts = { driver: this.#server, transport, hasState: this.fetch === null, isAllOnDisk }
     if (message.kind === 'stateRequest') {
       this.#diskMachines?.noteWaitingMember()
-      answerStateRequest(parts, message, from)
+      this.#stateRequests.answer(parts, message, from)
     } else this.fetch?.received(message, from)
   }
 
@@ -570,13 +592,12 @@ export class Replica {
       options: snapshotOptions(snapshots.options),
       disks: this.#diskMachines,
       source: {
-        take: () => this.#machine.snapshot(this.#checks.digests?.origin ?? this.id),
+        take: () => {
+          this.#checks.machines?.snapshotBegins()
+          return this.#machine.snapshot(this.#checks.digests?.origin ?? this.id)
+        },
         isApplying: () =>
           this.#application.isChanging || this.#isBehindCore || this.#awaitsReplayCheck,
-        taking: (isTaking) => {
-          const { comparison } = this.#checks
-          if (comparison !== null) comparison.isTakingSnapshot = isTaking
-        },
         restore: (chunks, snapshot) => this.#application.restore(chunks, snapshot),
         nextBytes: () => this.#runner.nextSnapshotBytes(),
       },

@@ -1,7 +1,7 @@
 /**
  * Hashes the state of a state machine by its snapshot. Bytes can depend on more than the state, for
- * example on the clock. So each digest is taken twice, and a state machine whose two digests differ
- * is no longer compared. A restored state must have the digest of its snapshot.
+ * example on the clock. So the first digests are taken twice, and a state machine whose two
+ * digests differ is no longer compared. A restored state must have the digest of its snapshot.
  */
 import { crc32 } from '../../base/crc32.ts'
 import {
@@ -20,7 +20,11 @@ export class SnapshotDigests {
   /** The digest of the restored snapshot, until the state has been compared with it. */
   #expectedDigest: number | null = null
   #isVerified = false
+  /** Whether a changed state has been hashed twice. */
+  #isRepeatable = false
   #isDisabled = false
+  /** Whether a snapshot has been too large to hash in one turn. */
+  isTooLarge = false
 
   /** `changed` is called if a restored state does not reproduce the snapshot that it came from. */
   constructor(machine: ByteMachine, changed: () => void) {
@@ -28,10 +32,10 @@ export class SnapshotDigests {
     this.#onRestoreMismatch = changed
   }
 
-  /** Hashes the state at the start or after a restore. `bytes` is the size of its snapshot. */
+  /** Hashes the state at the start or after a restore. `bytes` is its snapshot's size, or 0. */
   begin(bytes: number): void {
-    if (bytes > hashedSnapshotBytesMax) this.#isDisabled = true
-    this.#startingDigest = this.computeDigest()?.digest ?? null
+    if (bytes > hashedSnapshotBytesMax) this.isTooLarge = true
+    this.#startingDigest = this.#computeDigest()?.digest ?? null
   }
 
   /** Returns the function that hashes the chunks of a snapshot while it is restored. */
@@ -60,7 +64,7 @@ export class SnapshotDigests {
   verify(): void {
     if (this.#isVerified || this.#startingDigest === null) return
     this.#isVerified = true
-    if (this.computeDigest()?.digest !== this.#startingDigest) this.#isDisabled = true
+    if (this.#computeDigest()?.digest !== this.#startingDigest) this.#isDisabled = true
     this.#compareRestored()
   }
 
@@ -71,30 +75,33 @@ export class SnapshotDigests {
     if (expected !== this.#startingDigest) this.#onRestoreMismatch()
   }
 
-  /** Returns the digest of the current state; null if the state machine cannot be compared. */
+  /**
+   * Returns the digest of the current state; null if the state machine cannot be compared. The
+   * `basis` is the digest at the start, which differs between programs with different formats.
+   */
   take(): StateDigest | null {
-    const first = this.computeDigest()
-    if (first === null || this.#startingDigest === null) return null
-    if (this.computeDigest()?.digest !== first.digest) this.#isDisabled = true
-    return this.#isDisabled ? null : { ...first, basis: this.#startingDigest }
+    const first = this.#computeDigest()
+    if (first === null || this.#isRepeatable || first.digest === this.#startingDigest) return first
+    this.#isRepeatable = true
+    if (this.#computeDigest()?.digest !== first.digest) this.#isDisabled = true
+    return this.#isDisabled ? null : first
   }
 
-  /** Hashes one snapshot. Returns null if the state machine cannot be compared. */
-  computeDigest(): Omit<StateDigest, 'basis'> | null {
-    if (this.#isDisabled) return null
+  #computeDigest(): StateDigest | null {
+    if (this.#isDisabled || this.isTooLarge) return null
     let digest = 0
     let bytes = 0
     try {
       for (const chunk of primeChunks(this.#machine.snapshot())) {
         bytes += chunk.length
-        this.#isDisabled = bytes > hashedSnapshotBytesMax
-        if (this.#isDisabled) return null
+        this.isTooLarge = bytes > hashedSnapshotBytesMax
+        if (this.isTooLarge) return null
         digest = crc32(chunk, digest)
       }
     } catch {
       // Ignore the exception here. The next regular snapshot reports it.
       return null
     }
-    return { digest, bytes }
+    return { digest, bytes, basis: this.#startingDigest ?? 0 }
   }
 }

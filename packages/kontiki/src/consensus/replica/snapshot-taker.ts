@@ -146,7 +146,6 @@ export class SnapshotTaker {
         rest: noBytes,
       }
       this.#inProgress = taking
-      source.taking?.(true)
       this.#soon(() => this.#writeNextPart(taking))
     })
   }
@@ -188,7 +187,6 @@ export class SnapshotTaker {
 
   #endSnapshot(): void {
     this.#inProgress = null
-    this.#parts.source.taking?.(false)
     this.#parts.disks?.endSnapshot()
   }
 

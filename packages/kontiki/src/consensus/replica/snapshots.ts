@@ -22,8 +22,6 @@ interface SnapshotSource {
    * to be applied.
    */
   take(): Iterable<Uint8Array>
-  /** Called with true after `take`, and with false once its chunks are no longer being read. */
-  taking?(isTaking: boolean): void
   /**
    * Replaces the state by that of the snapshot, as it was after the snapshot's last entry. If it
    * returns steps, the last one replaces the state, and no entry may be applied before that.

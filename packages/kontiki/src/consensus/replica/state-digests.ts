@@ -22,7 +22,7 @@ import {
   type ServerId,
   votersOf,
 } from '../raft/index.ts'
-import type { DigestReport } from '../wire/index.ts'
+import type { ResultsReport } from '../wire/index.ts'
 import { digestText } from './status.ts'
 
 /** Number of indexes whose reports are kept. A server that is further behind is not checked. */
@@ -73,7 +73,7 @@ interface DigestsParts {
   readonly everyEntries: number
   /** Digests are also compared at the first entry of each period of this length. */
   readonly everyMs: Milliseconds
-  readonly send: (to: ServerId, report: DigestReport) => void
+  readonly send: (to: ServerId, report: ResultsReport) => void
   readonly diverged: (error: DivergenceError) => void
   /** Called if the digests differ and none has a majority; once for each grouping of servers. */
   readonly undecided: (text: string) => void
@@ -150,7 +150,7 @@ export class Digests {
     else if (leaderId !== null) send(leaderId, { index, digest, isVerdict: false, origin })
   }
 
-  received({ index, digest, isVerdict, origin }: DigestReport, from: ServerId): void {
+  received({ index, digest, isVerdict, origin }: ResultsReport, from: ServerId): void {
     const { state } = this.#parts
     const leaderId = leaderIdOf(state)
     if (isVerdict) {
@@ -218,7 +218,7 @@ export class Digests {
  * of the voters has it, counting copies of one server's state only once. It is also correct if all
  * voters have reported and every report has the same digest.
  */
-export function correctDigestOf(
+function correctDigestOf(
   configuration: Configuration,
   all: ReadonlyMap<ServerId, DigestVote>,
 ): number | null {
@@ -247,7 +247,7 @@ function independentVotersOf(
 }
 
 /** Stores `value` under `index`, and drops the oldest index if the map has too many. */
-export function setBounded<Value>(map: Map<LogIndex, Value>, index: LogIndex, value: Value): void {
+function setBounded<Value>(map: Map<LogIndex, Value>, index: LogIndex, value: Value): void {
   map.set(index, value)
   for (const oldest of map.keys()) {
     if (map.size <= reportedIndexesMax) return

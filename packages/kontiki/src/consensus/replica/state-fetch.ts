@@ -1,5 +1,5 @@
 /**
- * Fetches the state for a server that has an intact log, and has lost its on-disk state machines.
+ * Fetches the state for a server that has an intact log, and whose state is lost or wrong.
  * The server follows Raft as usual meanwhile, but applies nothing. It stores a full snapshot of the
  * leader as if it had taken that snapshot itself, so the core knows nothing of the transfer.
  * docs/internals/safety.md#repairing-an-on-disk-state-machine explains why that is safe.
@@ -10,13 +10,10 @@
 import type { SnapshotStore, SnapshotWriter, Transport } from '../ports/index.ts'
 import {
   damagedReadIdMin,
-  type InstallSnapshotRequest,
-  installSnapshotRequest,
   isSameSnapshot,
   leaderIdOf,
   type ServerId,
   type Snapshot,
-  serversOf,
   votersOf,
 } from '../raft/index.ts'
 import { encodeStateMessage, type StateMessage } from '../wire/index.ts'
@@ -46,28 +43,6 @@ interface FetchFailure {
   readonly neededBytes: number
   /** The offset in the snapshot at which the furthest attempt has failed. */
   readonly offset: number
-}
-
-/** Answers a member's request. Only the leader begins a transfer. */
-export function answerStateRequest(
-  { driver, transport, hasState }: { driver: RaftDriver; transport: Transport; hasState: boolean },
-  { lastIndex, offset }: Extract<StateMessage, { kind: 'stateRequest' }>,
-  from: ServerId,
-): void {
-  const { id, configuration, role } = driver.state
-  if (!serversOf(configuration).includes(from)) return
-  const send = (part: InstallSnapshotRequest | null): void => {
-    const bytes = encodeStateMessage({ kind: 'stateResponse', hasState, part })
-    transport.send(from, bytes, part === null ? 'normal' : 'bulk')
-  }
-  if (lastIndex === 0) send(null)
-  if (!hasState || (lastIndex === 0 && role.kind !== 'leader')) return
-  driver.readSnapshot(lastIndex, offset, (_, part) => {
-    if (part === null) return
-    const { snapshot, chunk } = part
-    const term = snapshot.lastTerm
-    send(installSnapshotRequest(id, from, term, snapshot, offset, chunk.data, chunk.checksum, 1))
-  })
 }
 
 export class StateFetch {

@@ -97,8 +97,10 @@ export interface ServerStatus {
    * started, lost data or came to need a copy. Absent if it is current.
    */
   readonly notCurrent?: string
-  /** True until the replay after a restart has passed its check, and then absent. */
+  /** True until a restart's replay has passed its check, and a majority has the same state. */
   readonly checksReplay?: boolean
+  /** Why a state machine refuses its calls: no majority has its state. Absent if none does. */
+  readonly dispute?: string
   /** @internal True on a leader while the voters' results differ, and none has a majority. */
   readonly resultsDiffer?: boolean
   /** @internal Why this server may yet stop, because its peers may run too old a release. */

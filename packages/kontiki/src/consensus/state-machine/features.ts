@@ -31,6 +31,10 @@ export interface ActivationHooks {
   trials(activation: Activation): readonly MigrationTrial[]
   /** Called at an entry that has changed the active features. An exception stops the server. */
   activated(previous: Features | null, states: InitialStates): void
+  /** Returns the long work before each activation entry. */
+  beforeActivation(activation: Activation): Steps<void>
+  /** Returns the long work after each activation entry. */
+  afterActivation(index: number): Steps<void>
 }
 
 /** A dry run of the migrations that an activation would run on one state machine. */

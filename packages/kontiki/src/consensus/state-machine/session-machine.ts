@@ -7,12 +7,14 @@ import { assert, unreachable } from '../../base/assert.ts'
 import { ByteWriter } from '../../base/byte-writer.ts'
 import { noBytes, utf8Decode, utf8Encode } from '../../base/bytes.ts'
 import { type Checksum, crc32 } from '../../base/crc32.ts'
+import { undoneMark } from '../../base/failure-marks.ts'
 import { checkNames, OptionError } from '../../base/options.ts'
 import { finish, type Steps } from '../../base/steps.ts'
 import type { Entry, LogIndex, Milliseconds, ServerId } from '../raft/index.ts'
 import type { Done } from './disk-port.ts'
+import type { Activation } from './features.ts'
 import { SessionPreview } from './look-ahead.ts'
-import { type Runnable, type Runner, runnerOf } from './runner.ts'
+import { type ProgramMachine, type Runnable, type Runner, runnerOf } from './runner.ts'
 import {
   type ClientId,
   decodeSessionCommand,
@@ -26,6 +28,7 @@ import {
 import { failureLengthMax, type Session, SessionTable } from './session-table.ts'
 import {
   type ByteMachine,
+  CommandFailure,
   CommandRefused,
   isLocalFailure,
   type Outcome,
@@ -52,6 +55,8 @@ export class SessionMachine {
   /** Starts a query on an on-disk state machine; false for other queries. Undefined without one. */
   readonly queryLater: ((query: Uint8Array, done: Done<Uint8Array>) => boolean) | undefined
   readonly #machine: Runner
+  /** The state machines that can have a running digest. */
+  readonly #definedMachines: readonly ProgramMachine[]
   readonly #onException: ExceptionListener
   /** Buffer for the input of the digest. */
   readonly #digestInput = new ByteWriter()
@@ -62,6 +67,8 @@ export class SessionMachine {
   #digest = 0
   /** The remaining steps of a partly applied command; null if there is none. */
   #remainingSteps: Steps<Uint8Array> | null = null
+  /** The remaining steps of a partly applied activation; null if there is none. */
+  #activationSteps: Steps<void> | null = null
   /** The session and the sequence number of the partly applied command, if it has a session. */
   #pendingRequest: { readonly session: Session; readonly sequenceNum: number } | null = null
 
@@ -69,6 +76,9 @@ export class SessionMachine {
   constructor(given: Runnable, checksum: Checksum = crc32, threw: ExceptionListener = () => {}) {
     const machine = runnerOf(given)
     this.#machine = machine
+    this.#definedMachines = machine
+      .programMachines()
+      .flatMap(([, one]) => (one.runningDigest ? [one] : []))
     this.queryLater = machine.diskRunners().size > 0 ? this.#queryLater.bind(this) : undefined
     this.#onException = threw
     this.#digestOf = (memory, length) => {
@@ -114,17 +124,34 @@ export class SessionMachine {
 
   /** Whether an entry is partly applied. */
   get isApplying(): boolean {
-    return this.#remainingSteps !== null
+    return this.#remainingSteps !== null || this.#activationSteps !== null
   }
 
   /** Like `apply`, but returns null if the entry needs more steps. Then call it again. */
   applyStep(entry: Entry): Outcome | null {
-    const outcome =
-      this.#remainingSteps === null ? this.#outcomeOf(entry) : this.#continueCommand(entry)
+    const outcome = this.isApplying ? this.#continueEntry(entry) : this.#outcomeOf(entry)
     if (outcome === null) return null
-    writeOutcome(this.#digestInput.number(entry.index), outcome)
+    const result = this.definedResultOf(entry.index, outcome)
+    if (result === null) writeOutcome(this.#digestInput.number(entry.index), outcome)
+    else this.#digestInput.number(entry.index).number(result)
     this.#digest = this.#digestInput.useAndClear(this.#digestOf)
     return outcome
+  }
+
+  /**
+   * Returns what the digest covers of the last entry, if its outcome may be that of a state machine
+   * with a running digest; otherwise null. The text of a refusal does not count there.
+   */
+  definedResultOf(index: LogIndex, outcome: Outcome): number | null {
+    if (!('index' in outcome)) return null
+    for (const machine of this.#definedMachines) {
+      const digest = machine.runningDigest?.()
+      if (!digest) continue
+      // The stored response of a repeated command does not show its state machine.
+      if (outcome.index !== index) return outcome.index
+      if (digest.index === index) return digest.lastResult
+    }
+    return null
   }
 
   /** Answers a query. The state machine's exception is rethrown, and concerns only this client. */
@@ -220,6 +247,8 @@ export class SessionMachine {
     // Drop a partly applied command only after the restore, or queries could see its changes.
     this.#remainingSteps?.return(noBytes)
     this.#remainingSteps = null
+    this.#activationSteps?.return()
+    this.#activationSteps = null
     this.#pendingRequest = null
     // Read the chunks that the state machine has not read, to detect a truncated snapshot.
     for (const _ of machineChunks);
@@ -236,7 +265,8 @@ export class SessionMachine {
     return origin
   }
 
-  #continueCommand(entry: Entry): Outcome | null {
+  #continueEntry(entry: Entry): Outcome | null {
+    if (this.#activationSteps !== null) return this.#stepActivation(this.#activationSteps)
     const response = this.#execute(entry, noBytes)
     if (response === null) return null
     this.#pendingRequest?.session.keep(this.#pendingRequest.sequenceNum, response)
@@ -278,11 +308,22 @@ export class SessionMachine {
         this.#sessions.close(session.clientId)
         return closedOutcome
       case 'activate':
-        this.#machine.features?.activate(session.features)
-        return emptyOutcome
+        return this.#stepActivation(this.#activate(session.features, entry.index))
       default:
         return unreachable(session)
     }
+  }
+
+  *#activate(activation: Activation, index: LogIndex): Steps<void> {
+    const { features } = this.#machine
+    yield* features?.hooks?.beforeActivation(activation) ?? []
+    features?.activate(activation)
+    yield* features?.hooks?.afterActivation(index) ?? []
+  }
+
+  #stepActivation(steps: Steps<void>): Outcome | null {
+    this.#activationSteps = steps.next().done === true ? null : steps
+    return this.#activationSteps === null ? emptyOutcome : null
   }
 
   /**
@@ -367,9 +408,12 @@ export class SessionMachine {
       return { kind: 'applied', response, index }
     } catch (error) {
       if (error instanceof CommandRefused) return { kind: 'refused', message: error.message, index }
-      if (isLocalFailure(error)) throw error
-      this.#onException(error, index)
-      return { kind: 'failed', message: textOf(error), index }
+      const failure = error instanceof CommandFailure ? error : null
+      if (failure === null && isLocalFailure(error)) throw error
+      const cause = failure === null ? error : failure.cause
+      this.#onException(cause, index)
+      const message = textOf((failure?.isUndone ? undoneMark : '') + textOf(cause))
+      return { kind: 'failed', message, index }
     }
   }
 }

@@ -87,9 +87,9 @@ export interface StateMachine<
 
   /**
    * Returns a digest by which the servers compare their states, or null to skip the comparison. A
-   * server stops if a majority has another digest. Without this method, servers compare small
-   * snapshots, and only warn. It blocks the event loop, so it must be quick, except when a test
-   * cluster passes `isUnlimited`.
+   * server stops if a majority has another digest. If no digest has a majority, calls fail with
+   * `DIVERGED`. Without this method, servers compare small snapshots, and only warn. It blocks the
+   * event loop, so it must be quick, except when a test cluster passes `isUnlimited`.
    */
   digestState?(isUnlimited?: boolean): StateDigest | null
 
@@ -155,9 +155,9 @@ export interface WaitingQuery {
 }
 
 /**
- * Thrown by a state machine that refuses a command, before it has changed anything. The message is
- * sent to the client and stored for repeats. It must be the same on every server, so it must not
- * contain text of the platform.
+ * Thrown by a state machine that refuses a command. `defineMachine` undoes the command's changes,
+ * unless it has its own snapshot. Any other state machine must throw before it has changed
+ * anything, with the same message on every server.
  *
  * The caller gets a `KontikiError` with the code `REFUSED`. Its `reason` is the message, or the
  * data that a command of `defineMachine` passes as `reason`.
@@ -175,6 +175,18 @@ export class CommandRefused extends KontikiError<'COMMAND_REFUSED'> {
   constructor(message?: string, options?: ErrorOptions & { readonly reason?: unknown }) {
     super('COMMAND_REFUSED', 'notApplied', message ?? '', options?.cause)
     if (options?.reason !== undefined) Object.assign(this, { reason: options.reason })
+  }
+}
+
+/** Thrown by `defineMachine` for an exception that only fails its command, whatever its kind. */
+export class CommandFailure extends Error {
+  override readonly name = 'CommandFailure'
+  /** Whether the command has changed nothing. */
+  readonly isUndone: boolean
+
+  constructor(cause: unknown, isUndone: boolean) {
+    super('a command has failed', { cause })
+    this.isUndone = isUndone
   }
 }
 
@@ -260,9 +272,9 @@ export type Response =
   /** The state machine refused the command and changed nothing. */
   | { readonly kind: 'refused'; readonly message: string; readonly index: LogIndex }
   /**
-   * The state machine threw an exception, on every server. Its earlier changes remain. The message
-   * is only for people, because its text comes from the platform and may depend on the version of
-   * Node.
+   * The state machine threw an exception, on every server. Its earlier changes remain, unless the
+   * message begins with `undoneMark`. The rest of the message is only for people, because its text
+   * comes from the platform and may depend on the version of Node.
    */
   | { readonly kind: 'failed'; readonly message: string; readonly index: LogIndex }
 

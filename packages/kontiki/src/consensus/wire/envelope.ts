@@ -1,6 +1,6 @@
 /**
- * Decodes datagrams and frames, which may hold a message of any kind. Also has the digest reports
- * of state machines, and calculates how long a command in a datagram may be.
+ * Decodes datagrams and frames, which may hold a message of any kind. Also calculates how long a
+ * command in a datagram may be.
  */
 import { utf8Encode } from '../../base/bytes.ts'
 import type { ServerId } from '../raft/index.ts'
@@ -13,8 +13,6 @@ import {
 import type { ClientMessage, ClientRequestMessage } from './client-methods.ts'
 import { decodeCommon } from './fast-client-requests.ts'
 import { bytesFieldLength, varintLength, varintLengthMax } from './fast-fields.ts'
-import type * as generated from './generated/raft.js'
-import { numberOf } from './protobuf-reader.ts'
 import { type Decoded, decodeAppendEntries, decodeRaft, readRaft } from './raft-codec.ts'
 
 /**
@@ -89,55 +87,6 @@ export function decodeGeneric(
   return bytes.length > clientBytesMax
     ? { kind: 'invalid', reason: 'clientMessageTooLarge' }
     : { kind: 'clientMessage', message }
-}
-
-/*
- * Digests of the servers' state machines, sent beside Raft's messages: see
- * packages/kontiki/src/consensus/replica/state-digests.ts.
- */
-
-export interface DigestReport {
-  /** The last entry that was applied. */
-  readonly index: number
-  readonly digest: number
-  /** True if the leader reports the digest of a majority, false if the sender reports its own. */
-  readonly isVerdict: boolean
-  /**
-   * The server whose snapshot the sender's state was restored from. Null if the sender built the
-   * state itself, or if `isVerdict` is true.
-   */
-  readonly origin: ServerId | null
-  readonly state?: StateReport
-  /** See packages/kontiki/src/consensus/replica/replay-records.ts. */
-  readonly replayRecord?: Uint8Array
-}
-
-/** A digest of the state itself: see packages/kontiki/src/consensus/replica/state-comparison.ts. */
-export interface StateReport {
-  readonly digest: number
-  readonly basis: number
-  readonly origin: ServerId
-}
-
-export function toDigestReport(report: DigestReport): generated.Raft.$Properties {
-  const { index: Index, digest: Digest, isVerdict: IsVerdict, origin, state } = report
-  const State = state ? { Digest: state.digest, Basis: state.basis, Origin: state.origin } : null
-  const optional = { ...(origin && { Origin: origin }), ReplayRecord: report.replayRecord ?? null }
-  return { DigestReport: { Index, Digest, IsVerdict, State, ...optional } }
-}
-
-export function fromDigestReport(report: generated.DigestReport.$Properties): DigestReport {
-  const { Index, Digest, IsVerdict, Origin, State, ReplayRecord } = report
-  return {
-    index: numberOf(Index),
-    digest: Digest ?? 0,
-    isVerdict: IsVerdict ?? false,
-    origin: Origin || null,
-    ...(ReplayRecord?.length ? { replayRecord: ReplayRecord } : {}),
-    ...(State && {
-      state: { digest: State.Digest ?? 0, basis: State.Basis ?? 0, origin: State.Origin ?? '' },
-    }),
-  }
 }
 
 /*

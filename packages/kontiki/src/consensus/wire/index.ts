@@ -44,14 +44,13 @@ export {
   type WatchFlags,
   withBacklog,
 } from './client-methods.ts'
+export type { DigestMark, DigestReport, MarksReport, ResultsReport } from './digest-reports.ts'
 export {
   appendEntriesOverheadMax,
   clientInvalidReasons,
   commandNameBytesMax,
-  type DigestReport,
   decodeEnvelope,
   decodeFromClient,
-  type StateReport,
 } from './envelope.ts'
 export { putVarint, varintLength } from './fast-fields.ts'
 export { StrictReader } from './protobuf-reader.ts'

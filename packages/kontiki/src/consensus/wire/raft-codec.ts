@@ -32,7 +32,7 @@ import {
   type TimeoutNowRequest,
   timeoutNowRequest,
 } from '../raft/index.ts'
-import { type DigestReport, fromDigestReport, toDigestReport } from './envelope.ts'
+import { type DigestReport, fromDigestReport, toDigestReport } from './digest-reports.ts'
 import { AppendEntriesWriter, readAppendEntries } from './fast-append-entries.ts'
 import { bytesFieldLength, numberFieldLength } from './fast-fields.ts'
 import type { LogEntry } from './generated/raft.js'

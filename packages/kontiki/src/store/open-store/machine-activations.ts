@@ -34,6 +34,15 @@ export function hooksForMachines(
         return hooks.trials(part).map((trial) => ({ ...trial, machine: name, withhold }))
       })
     },
+    *beforeActivation(activation) {
+      for (const { name, hooks } of additional) {
+        const part = activationOfMachine(name, activation)
+        if (part !== null) yield* hooks.beforeActivation(part)
+      }
+    },
+    *afterActivation(index) {
+      for (const { hooks } of additional) yield* hooks.afterActivation(index)
+    },
     activated(_previous, states) {
       for (const { name, features } of additional) {
         const part = activationOfMachine(name, host.active as Features, states)

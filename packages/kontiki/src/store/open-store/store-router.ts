@@ -153,6 +153,11 @@ export class StoreRouter extends Runner {
     return this.#machines
   }
 
+  override machineNameOf(bytes: Uint8Array): string {
+    if (bytes[0] !== machineMark && !hasPrincipal(bytes)) return ''
+    return splitMachineName(splitPrincipal(bytes)[1])[0]
+  }
+
   /** Each active additional state machine has a section, which begins with its name. */
   override snapshotAdditional(): Iterable<Uint8Array>[] {
     const names = [...this.#machines.keys()].sort()

@@ -1,0 +1,82 @@
+/** Hashes that identify the places and the objects of a state, equally on all servers. */
+import { timeOf } from './draft-copies.ts'
+import { indexOf } from './draft-elements.ts'
+import { type DraftNode, isObject } from './draft-node.ts'
+import { hashOfPrimitive, hashOfText, mixHash } from './hashing.ts'
+import { kindOf } from './state-objects.ts'
+import type { Path } from './state-paths.ts'
+
+/** An object with at most this many values, in all its levels, is small. */
+const smallValuesMax = 32
+
+export class Identities {
+  /** The number of values that the current hash of a content may still read. */
+  #valuesLeft = 0
+
+  hashOfPath(last: Path): number {
+    if (last.hash !== null) return last.hash
+    const unhashed: Path[] = []
+    let path: Path | null = last
+    for (; path !== null && path.hash === null; path = path.parent) unhashed.push(path)
+    let hash = path?.hash ?? 0
+    for (const one of unhashed.reverse()) {
+      hash = mixHash(hash, this.hashOfStep(one.step, one.via))
+      one.hash = hash
+    }
+    return hash
+  }
+
+  hashOfStep(step: unknown, via: Path['via']): number {
+    if (isObject(step)) return this.#hashOfBeginning(step)
+    // A trap gets the index of an element as a string.
+    const index = via === 'property' && typeof step === 'string' ? indexOf(step) : -1
+    return hashOfPrimitive(index < 0 ? step : index)
+  }
+
+  /**
+   * Identifies an object of the state: a small one by its values, and a larger one by its path. A
+   * constant that an old entry has stored is one object on one server, and several on another.
+   */
+  hashOfObject(node: DraftNode): number {
+    return this.#hashIfSmall(node.target) ?? this.hashOfPath(node)
+  }
+
+  /** Whether two objects of the state are the same, or small and equal. */
+  areAlike(one: object, other: object): boolean {
+    if (one === other) return true
+    const hash = this.#hashIfSmall(one)
+    return hash !== null && hash === this.#hashIfSmall(other)
+  }
+
+  #hashIfSmall(object: object): number | null {
+    const hash = this.#hashOfBeginning(object)
+    return this.#valuesLeft < 0 ? null : hash
+  }
+
+  #hashOfBeginning(object: object): number {
+    this.#valuesLeft = smallValuesMax
+    return this.#hashOfContent(object)
+  }
+
+  #hashOfContent(value: unknown): number {
+    if (--this.#valuesLeft < 0) return 0
+    if (!isObject(value)) return hashOfPrimitive(value)
+    const kind = kindOf(value)
+    let hash = hashOfText(kind)
+    if (kind === 'Date') return mixHash(hash, hashOfPrimitive(timeOf(value)))
+    if (kind === 'Object') {
+      for (const key of Object.keys(value)) {
+        const member = (value as Record<string, unknown>)[key]
+        if (member === undefined) continue
+        hash = (hash + mixHash(hashOfText(key), this.#hashOfContent(member))) | 0
+        if (this.#valuesLeft < 0) break
+      }
+      return hash
+    }
+    for (const item of value as Iterable<unknown>) {
+      hash = mixHash(hash, this.#hashOfContent(item))
+      if (this.#valuesLeft < 0) break
+    }
+    return hash
+  }
+}

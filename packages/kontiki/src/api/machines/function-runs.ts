@@ -1,0 +1,169 @@
+/** Runs the commands and queries of a `defineMachine`, with a draft or without one. */
+import { AssertionError } from '../../base/assert.ts'
+import { type EntryValues, runTwice, withEntryTime } from '../../base/entry-time.ts'
+import {
+  CommandFailure,
+  CommandRefused,
+  LocalFailure,
+  synchronous,
+  textOf,
+} from '../../consensus/state-machine/index.ts'
+import { type AnyFunction, callCommand, copyJson, type LoggedCommand } from './command-context.ts'
+import { Draft } from './draft.ts'
+import { type Preserve, stageDraft } from './draft-commit.ts'
+import { digestOfChanges, placeOfDifference } from './draft-digest.ts'
+import { ReadingDraft } from './draft-reading.ts'
+import { type Reply, refusalOf, refusing, replyWith } from './replies.ts'
+import { pathText } from './state-paths.ts'
+
+/** How a run has ended. */
+export type Ending = { readonly reply: Reply } | { readonly error: unknown }
+
+interface DraftRun {
+  readonly draft: Draft
+  readonly ending: Ending
+  /** See {@link comparedText}. */
+  readonly text: string
+  /** The digest of the changes that the run would make; 0 if it has thrown. */
+  readonly changes: number
+}
+
+/** The result of a command, and the digest of the changes that it has made. */
+export type CommandEnd = Omit<DraftRun, 'draft'>
+
+/** Returns what the members compare of an ending: all but the text of a refusal or an exception. */
+export function comparedText(ending: Ending): string {
+  if ('error' in ending) return ending.error instanceof CommandRefused ? 'refused' : 'failed'
+  const { reply } = ending
+  if ('refusal' in reply) return `refused ${JSON.stringify(reply.refused?.reason)}`
+  return reply.typed === undefined ? `=${JSON.stringify(reply.value)}` : JSON.stringify(reply.typed)
+}
+
+/**
+ * Runs a command twice, each time on a new draft. The state changes only if both runs end alike and
+ * without an exception, and if a snapshot can hold what they have stored.
+ */
+export function runAtomically(
+  command: LoggedCommand,
+  state: unknown,
+  preserve: Preserve,
+): CommandEnd {
+  const { first, second, isSame } = runTwice(command, () => runOnDraft(command, state), isSameRun)
+  if (!isSame) return undone(new Error(nondeterminismText(first, second)))
+  const { draft, ending } = second
+  if ('error' in ending)
+    return ending.error instanceof CommandRefused ? second : undone(ending.error)
+  if ('refusal' in ending.reply) return second
+  let commit: ReturnType<typeof stageDraft>
+  try {
+    commit = stageDraft(draft)
+  } catch (error) {
+    return undone(error)
+  }
+  try {
+    commit(preserve)
+  } catch (cause) {
+    throw new LocalFailure(`a command's changes were applied in part: ${textOf(cause)}`, { cause })
+  }
+  return second
+}
+
+/**
+ * Runs a command once, on the state itself. If `canTry`, drafts that are then discarded show which
+ * class `Date` the command needs.
+ */
+export function runInPlace(command: LoggedCommand, state: unknown, canTry: boolean): Ending {
+  const tried = canTry ? runTwice(command, () => runOnDraft(command, state), isSameRun) : null
+  const run = (): unknown =>
+    withEntryTime(command, () => callCommand(command, state), tried?.replacement)
+  return endingOf(run, 'apply')
+}
+
+/** Runs a query. With `hasDraft`, its changes are discarded. `time` replaces the real clock. */
+export function runQuery(
+  query: { readonly execute: AnyFunction; readonly input: unknown; readonly version: number },
+  state: unknown,
+  hasDraft: boolean,
+  time: EntryValues | undefined,
+): Reply {
+  const { execute, input, version } = query
+  const run = (): Ending => {
+    const call = (view: unknown): unknown => execute(view, copyJson(input), { version })
+    if (!hasDraft) return endingOf(() => call(state), 'query')
+    const runOn = (draft: Draft): Ending =>
+      endingOf(
+        () => draft.run(state, call),
+        'query',
+        (value) => draft.plain(value),
+      )
+    const quick = new ReadingDraft()
+    const ending = runOn(quick)
+    const mayNeedDraft =
+      quick.hasRefused || ('error' in ending && ending.error instanceof TypeError)
+    return mayNeedDraft ? runOn(new Draft()) : ending
+  }
+  const isSame = (one: Ending, other: Ending) => comparedText(one) === comparedText(other)
+  const ending = time ? runTwice(time, run, isSame).second : run()
+  if ('reply' in ending) return ending.reply
+  if (ending.error instanceof CommandRefused) throw ending.error
+  const message = textOf(ending.error)
+  return refusing({ message, reason: message, isFailure: true })
+}
+
+function runOnDraft(command: LoggedCommand, state: unknown): DraftRun {
+  const draft = new Draft()
+  let changes = 0
+  const run = (): unknown => {
+    const value = draft.run(state, (view) => callCommand(command, view))
+    changes = digestOfChanges(draft)
+    return value
+  }
+  const ending = endingOf(run, 'apply', (value) => draft.plain(value))
+  if ('error' in ending && stopsServer(ending.error)) throw ending.error
+  return { draft, ending, text: comparedText(ending), changes: 'error' in ending ? 0 : changes }
+}
+
+/** `plain` removes the views from a value. */
+export function endingOf(
+  run: () => unknown,
+  method: 'apply' | 'query',
+  plain: (value: unknown) => unknown = (value) => value,
+): Ending {
+  try {
+    return { reply: replyWith(plain(synchronous(run(), method))) }
+  } catch (error) {
+    const refusal = error instanceof CommandRefused ? refusalOf(error, plain(error.reason)) : null
+    return refusal === null ? { error } : { reply: refusing(refusal) }
+  }
+}
+
+/** Any other exception only fails its command. If the members differ in that, their digests do. */
+export function stopsServer(error: unknown): boolean {
+  return error instanceof LocalFailure || error instanceof AssertionError
+}
+
+function isSameRun(one: DraftRun, other: DraftRun): boolean {
+  return one.changes === other.changes && one.text === other.text
+}
+
+function undone(cause: unknown): CommandEnd {
+  const ending = { error: new CommandFailure(cause, true) }
+  return { ending, text: comparedText(ending), changes: 0 }
+}
+
+function nondeterminismText(first: DraftRun, second: DraftRun): string {
+  return (
+    `it is not deterministic: ${differenceText(first, second)}; pass values from crypto, the ` +
+    'environment or variables of the module as input, or use context.seed, random and index'
+  )
+}
+
+function differenceText(first: DraftRun, second: DraftRun): string {
+  const [thrown] = [first, second].flatMap(({ ending }) => ('error' in ending ? [ending] : []))
+  if (thrown !== undefined) return `only one of two runs threw (${textOf(thrown.error)})`
+  const place =
+    first.changes === second.changes ? null : placeOfDifference(first.draft, second.draft)
+  return place === null
+    ? 'two runs gave different results'
+    : `two runs differ at ${pathText(place)}`
+}
