@@ -39,6 +39,8 @@ const benchmarks = {
   counts: './counts.mjs',
   size: './etcd/size.js',
   stalls: './stalls/index.js',
+  machines: './machines/machines.js',
+  'large-machine': './machines/large-machine.js',
   thread: './stalls/busy-program.js',
   'thread-cost': './stalls/thread-cost.js',
   sqlite: './sqlite/sqlite.js',
@@ -61,8 +63,8 @@ const usage = `usage: npm run bench -- [${Object.keys(benchmarks).join('|')}]...
                        etcd, queue, transactions: 2; redis: 1.5; broadcast: 2.5;
                        service: 5; dqlite: 1)
   --kinds LIST         requests of stalls, workloads of etcd, redis, queue, sqlite and dqlite,
-                       steps of size, parts of subscribers, groups of sweep, or events of
-                       service --minutes
+                       steps of size, parts of subscribers, groups of sweep, shapes of
+                       large-machine, or events of service --minutes
   --scale FACTOR       sweep: multiplies the size of each group (1)
   --members N          sweep: the members of a cluster, 1 or 3 (1)
   --rate N             service: offer N requests a second, and do not search for the highest rate;
