@@ -121,10 +121,11 @@ export class MachineChecks {
     if (!isStopped && !isSuspended) this.#agreement.received(report, from)
   }
 
-  /** Must be called for each message of Raft. Heartbeats thus drive the retries. */
+  /** Must be called for each message of Raft. Heartbeats thus drive retries and checksums. */
   heard(): void {
     this.#agreement.tick()
     this.answers.tick()
+    for (const checksums of this.#checksums.values()) checksums.advance()
   }
 
   /** Must be called every second, where the server has a timer for that. */
@@ -185,7 +186,6 @@ export class MachineChecks {
       machine,
       agreement: this.#agreement,
       now: () => clock.now(),
-      soon: (callback) => driver.soon(callback),
       isUseful: () =>
         catchUp.copy === 'current' && serversOf(state.configuration).length > 1 && !isChanging(),
       snapshotBytes: () => state.snapshot?.size ?? 0,

@@ -6,7 +6,7 @@
  * is written. All servers choose the first command of a period of the cluster's time, or the last
  * one before a pause. The period grows with the state.
  */
-import { StepQueue } from '../../base/steps.ts'
+import type { Steps } from '../../base/steps.ts'
 import type { LogIndex, Milliseconds } from '../raft/index.ts'
 import { hashedSnapshotBytesMax, type StateDigest } from '../state-machine/index.ts'
 import type { Agreement } from './agreement.ts'
@@ -17,7 +17,6 @@ interface ChecksumParts {
   readonly machine: ComparedMachine
   readonly agreement: Agreement
   readonly now: () => Milliseconds
-  readonly soon: (callback: () => void) => void
   /** Whether there are other servers, and this one has caught up with them. */
   readonly isUseful: () => boolean
   /** The size of the server's last snapshot, with all state machines. */
@@ -28,6 +27,9 @@ interface ChecksumParts {
 /** The bytes per second for hashing in the background, and for additional snapshots. */
 const [hashedBytesPerSecond, snapshotBytesPerSecond] = [128 * 1024, 8 * 1024]
 
+/** The pause after a step is this many times as long as the step, so calls hardly notice it. */
+const pauseFactor = 19
+
 /** Returns a power of two, so that servers with different estimates still share some periods. */
 export function periodSecondsFor(seconds: number): number {
   return 2 ** Math.ceil(Math.log2(Math.max(1, seconds)))
@@ -35,19 +37,20 @@ export function periodSecondsFor(seconds: number): number {
 
 export class StateChecksums {
   readonly #parts: ChecksumParts
-  readonly #steps: StepQueue
   readonly #ofState: Subject
   readonly #ofSnapshot: Subject
   /** The size at the last checksum; null before the first. */
   #bytes: number | null = null
   #hashedIndex: LogIndex = 0
+  /** The remaining steps of the checksum at `#hashedIndex`; null if there are none. */
+  #steps: Steps<StateDigest | null> | null = null
+  #nextStepAt: Milliseconds = 0
   #begunAt = Number.NEGATIVE_INFINITY
   #changedAt: Milliseconds = 0
   #changeTimeMs: Milliseconds = -1
 
   constructor(parts: ChecksumParts) {
     this.#parts = parts
-    this.#steps = new StepQueue(parts.soon)
     this.#ofState = parts.machine.subject('state', 'checksum')
     this.#ofSnapshot = parts.machine.subject('snapshot', 'checksum of a snapshot')
   }
@@ -77,6 +80,20 @@ export class StateChecksums {
     else this.joinIfAwaited()
   }
 
+  /** Must be called often. Takes the next step of a checksum, if its pause is over. */
+  advance(): void {
+    const { agreement, now } = this.#parts
+    const startedAt = this.#steps === null ? -1 : now()
+    if (this.#steps === null || startedAt < this.#nextStepAt) return
+    const { done, value: found } = this.#steps.next()
+    this.#nextStepAt = now() + pauseFactor * (now() - startedAt)
+    if (done !== true) return
+    this.#steps = null
+    // A state that cannot be hashed is tried again later and later.
+    this.#bytes = found?.bytes ?? 2 * (this.#bytes ?? hashedBytesPerSecond)
+    if (found !== null) agreement.add(this.#ofState, this.#hashedIndex, found.digest)
+  }
+
   /** Must be called before each snapshot of the server. */
   snapshotBegins(): void {
     const { machine, agreement } = this.#parts
@@ -91,7 +108,8 @@ export class StateChecksums {
   }
 
   restored(): void {
-    this.#steps.clear()
+    this.#steps?.return(null)
+    this.#steps = null
     this.#bytes = null
     this.#hashedIndex = 0
     this.#changedAt = this.#parts.now()
@@ -107,22 +125,17 @@ export class StateChecksums {
   }
 
   #begin(): void {
-    const { machine: compared, agreement, now, isUseful, takeSnapshot } = this.#parts
+    const { machine: compared, now, isUseful, takeSnapshot } = this.#parts
     const { machine, running, snapshots } = compared
     const index = running?.index ?? 0
-    if (index <= this.#hashedIndex || this.#steps.length > 0 || !isUseful()) return
+    if (index <= this.#hashedIndex || this.#steps !== null || !isUseful()) return
     this.#begunAt = now()
     if (snapshots !== null) {
       if (snapshots.isTooLarge) takeSnapshot()
       return
     }
     this.#hashedIndex = index
-    const steps = machine.checksumBases?.().length ? machine.checksum?.() : undefined
-    const done = (found: StateDigest | null): void => {
-      // A state that cannot be hashed is tried again later and later.
-      this.#bytes = found?.bytes ?? 2 * (this.#bytes ?? hashedBytesPerSecond)
-      if (found !== null) agreement.add(this.#ofState, index, found.digest)
-    }
-    if (steps !== undefined) this.#steps.add(steps, done, () => done(null))
+    if (machine.checksumBases?.().length) this.#steps = machine.checksum?.() ?? null
+    this.advance()
   }
 }
