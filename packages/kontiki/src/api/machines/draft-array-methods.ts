@@ -30,7 +30,7 @@ const canMove = (node: ArrayNode): boolean =>
   node.content === null && Object.isExtensible(node.target)
 
 function push(node: ArrayNode, ...added: unknown[]): number {
-  node.splice(node.length, 0, added)
+  for (const value of added) node.setElement(node.length, value)
   return node.length
 }
 

@@ -47,6 +47,11 @@ export class ArrayNode extends ObjectNode<unknown[]> {
     return this.#valueOf(this.elements === null ? at : this.elements.slotAt(at))
   }
 
+  setElement(at: number, value: unknown): void {
+    this.draft.changing(this)
+    this.#changedElements().set(at, { value })
+  }
+
   /** Like `splice`, with `from` and `count` within the bounds. */
   splice(from: number, count: number, added: readonly unknown[]): unknown[] {
     this.draft.changing(this)
@@ -63,6 +68,11 @@ export class ArrayNode extends ObjectNode<unknown[]> {
 
   override get(shadow: object, key: Key): unknown {
     if (key === 'length') return this.length
+    const at = indexOf(key)
+    if (at >= 0) {
+      const element = this.elementAt(at)
+      return element === absent ? undefined : element
+    }
     const value = super.get(shadow, key)
     return typeof value === 'function' ? (quickMethods.get(value) ?? value) : value
   }
@@ -113,7 +123,7 @@ export class ArrayNode extends ObjectNode<unknown[]> {
 
   protected override assign(key: Key, value: unknown, exists: boolean): boolean {
     const at = indexOf(key)
-    if (at >= 0) this.#changedElements().set(at, { value })
+    if (at >= 0) this.setElement(at, value)
     else if (key === 'length') this.#changedElements().length = checkedLength(Number(value))
     else super.assign(key, value, exists)
     return true

@@ -113,7 +113,7 @@ export class CollectionNode extends DraftNode<Collection> {
 
   override differs(): boolean {
     const prototype = this.kind === 'Map' ? MapView.prototype : SetView.prototype
-    if (hasOwnContent(this.view) || hasOwnContent(this.target)) this.content = this.view
+    if (hasOwnContent(this.view)) this.content = this.view
     else if (Object.getPrototypeOf(this.view) !== prototype) this.content = this.view
     return this.content !== null
   }

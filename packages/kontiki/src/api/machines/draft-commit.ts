@@ -3,6 +3,7 @@
  * has created. So it shares nothing with the program, such as a constant, which a restored state
  * would not share.
  */
+import { isContext } from './command-context.ts'
 import type { Draft } from './draft.ts'
 import { isDataPrototype, storedProperties } from './draft-content.ts'
 import { RealDate } from './draft-copies.ts'
@@ -64,7 +65,7 @@ class Copier {
     if (known !== undefined) return known.object
     const path = { parent, step, via, hash: null }
     if (node !== undefined) throw new TypeError(`${pathText(path)} ${staleViewText}`)
-    const shape = shapeOf(value)
+    const shape = shapeOf(isContext(value) ? { ...value } : value)
     if (shape instanceof Unsupported) throw unsupportedError(path, shape)
     const object = emptyObjectFor(shape)
     this.#copies ??= new Map()
@@ -80,18 +81,21 @@ class Copier {
   #fill({ object, shape, path }: Copy): void {
     const { store } = this
     const { kind, prototype, columns } = shape
-    const [keys = [], values = []] = columns
     if (kind === 'Set') {
-      for (const [at, key] of keys.entries()) {
-        ;(object as Set<unknown>).add(store(key, path, at, 'values'))
-      }
+      const set = object as Set<unknown>
+      columns[0]?.forEach((key, at) => void set.add(store(key, path, at, 'values')))
     } else if (kind === 'Map') {
-      for (const [at, key] of keys.entries()) {
-        const storedKey = store(key, path, at, 'keys')
-        ;(object as Map<unknown, unknown>).set(storedKey, store(values[at], path, key, 'get'))
-      }
+      const map = object as Map<unknown, unknown>
+      columns[0]?.forEach((key, at) => {
+        map.set(store(key, path, at, 'keys'), store(columns[1]?.[at], path, key, 'get'))
+      })
     }
-    for (const property of storedProperties(shape, path, store)) define(object, property)
+    for (const property of storedProperties(shape, path, store)) {
+      // Defining the length of an array is slow.
+      const isLength = kind === 'Array' && property[0] === 'length' && shape.isExtensible
+      if (isLength) (object as unknown[]).length = property[1] as number
+      else define(object, property)
+    }
     if (prototype !== undefined) {
       const stored = isDataPrototype(prototype)
         ? store(prototype, path, '__proto__', 'property')

@@ -5,6 +5,7 @@ import {
   classNameOf,
   define,
   flag,
+  hasIdentity,
   keyAt,
   type ObjectShape,
   type Property,
@@ -15,12 +16,14 @@ import { type Path, unsupportedError } from './state-paths.ts'
 
 /** Whether a Map, Set or Date has been used like an ordinary object. */
 export function hasOwnContent(object: object): boolean {
-  return Reflect.ownKeys(object).length > 0 || !Object.isExtensible(object)
+  const { getOwnPropertyNames: names, getOwnPropertySymbols: symbols } = Object
+  return names(object).length > 0 || !Object.isExtensible(object) || symbols(object).length > 0
 }
 
 /** Gives the view of a Map, Set or Date the properties of its target. */
 export function copyContentToView(node: DraftNode): void {
   const { draft, target, view } = node
+  node.content = view
   for (const key of Reflect.ownKeys(target)) {
     const descriptor = Object.getOwnPropertyDescriptor(target, key) as PropertyDescriptor
     if (isObject(descriptor.value)) {
@@ -46,11 +49,12 @@ export function storedProperties(shape: ObjectShape, path: Path, store: Store): 
     const descriptor = Object.getOwnPropertyDescriptor(shape.object, key) as PropertyDescriptor
     const property = propertyFrom(key, descriptor)
     if (property instanceof Unsupported) throw unsupportedError(path, property)
-    const [name, value, flags] = property
+    const { 0: name, 1: value, 2: flags } = property
     if (mustBeMovable && flags !== flag.all && isFixedElement(property)) {
       throw unsupportedError(path, new Unsupported(`has the fixed element ${name}`))
     }
-    properties.push([name, store(value, path, name, 'property'), flags])
+    const stored = hasIdentity(value) ? store(value, path, name, 'property') : value
+    properties.push(stored === value ? property : [name, stored, flags])
   }
   return properties
 }

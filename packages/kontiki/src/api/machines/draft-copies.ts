@@ -24,7 +24,7 @@ export class DateNode extends DraftNode<Date> {
   }
 
   override differs(): boolean {
-    if (hasOwnContent(this.view) || hasOwnContent(this.target)) this.content = this.view
+    if (hasOwnContent(this.view)) this.content = this.view
     return this.content !== null || !Object.is(timeOf(this.view), timeOf(this.target))
   }
 

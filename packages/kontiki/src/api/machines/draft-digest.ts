@@ -21,7 +21,7 @@ import { timeOf } from './draft-copies.ts'
 import { Identities } from './draft-identity.ts'
 import { absent, type DraftNode, isObject } from './draft-node.ts'
 import { ObjectNode } from './draft-object.ts'
-import { hashOfPrimitive, hashOfText, mixHash } from './hashing.ts'
+import { hashOfPrimitive, mixHash, quickHashOfText } from './hashing.ts'
 import { classNameOf, isBytesKind, kindOf, type ObjectKind } from './state-objects.ts'
 import type { Path } from './state-paths.ts'
 
@@ -93,18 +93,18 @@ class ChangeDigest {
   #addCreated(path: Replacement, after: object): void {
     const kind = kindOfValue(after)
     const isSameKind = isObject(path.before) && kindOfValue(path.before) === kind
-    if (!isSameKind) this.#add(path, '', 'property', hashOfText(kind ?? ''))
+    if (!isSameKind) this.#add(path, '', 'property', quickHashOfText(kind ?? ''))
     if (kind !== null) this.#addContent(path, kind, isSameKind ? path.before : null, after)
   }
 
   /** Adds the difference between two objects of one kind. `before` is null for an empty one. */
   #addContent(path: Path, kind: ObjectKind, before: unknown, after: object): void {
     if (kind === 'Object') {
-      const former = (before ?? {}) as Properties
+      const former = before as object | null
       for (const key of Object.keys(after)) {
         this.#addProperty(path, former, key, (after as Properties)[key])
       }
-      for (const key of before === null ? [] : Object.keys(former)) {
+      for (const key of former === null ? [] : Object.keys(former)) {
         if (!Object.hasOwn(after, key)) this.#addProperty(path, former, key, absent)
       }
     } else if (kind === 'Array') {
@@ -125,8 +125,9 @@ class ChangeDigest {
     }
   }
 
-  #addProperty(path: Path, former: object, key: string | symbol, value: unknown): void {
-    const before = Object.hasOwn(former, key) ? (former as Properties)[key] : absent
+  #addProperty(path: Path, former: object | null, key: string | symbol, value: unknown): void {
+    const before =
+      former !== null && Object.hasOwn(former, key) ? (former as Properties)[key] : absent
     this.#addValue(path, key, 'property', orAbsent(before), orAbsent(value))
   }
 
@@ -134,7 +135,7 @@ class ChangeDigest {
     const isSame = (one: unknown, other: unknown) => this.#isSame(orAbsent(one), orAbsent(other))
     const { shift, keptAtEnd, positions } = arrayDifference(before, after, isSame)
     if (after.length !== before.length || shift !== 0) {
-      const layout = [after.length, shift, keptAtEnd].reduce(mixHash, marks.resized)
+      const layout = mixHash(mixHash(mixHash(marks.resized, after.length), shift), keptAtEnd)
       this.#add(path, 'length', 'property', layout)
     }
     for (const at of positions) {
@@ -222,7 +223,7 @@ class ChangeDigest {
 
   #add(parent: Path, step: unknown, via: Path['via'], value: number): void {
     const identities = this.#identities
-    const place = mixHash(identities.hashOfPath(parent), identities.hashOfStep(step, via))
+    const place = mixHash(identities.hashOfPath(parent), identities.hashOfStep(step))
     const hash = mixHash(place, value)
     this.#sum = (this.#sum + hash) | 0
     this.#places?.set(hash, step === '' ? parent : { parent, step, via, hash: null })
@@ -237,6 +238,7 @@ function orAbsent(value: unknown): unknown {
 function kindOfValue(value: object): ObjectKind | null {
   const prototype = Object.getPrototypeOf(value)
   if (prototype === Object.prototype || prototype === null) return 'Object'
+  if (prototype === Array.prototype) return 'Array'
   const kind = kindOf(value)
   return (classNameOf(prototype) ?? kind) === kind ? kind : null
 }

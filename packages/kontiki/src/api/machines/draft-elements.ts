@@ -22,9 +22,14 @@ export function indexesOf(array: readonly unknown[]): number[] {
 
 /** Returns the index that a key stands for; -1 if it is not the key of an element. */
 export function indexOf(key: string | symbol): number {
-  if (typeof key === 'symbol' || key.charCodeAt(0) > 57) return -1
-  const index = Number(key)
-  return index >>> 0 === index && index < 2 ** 32 - 1 && `${index}` === key ? index : -1
+  if (typeof key === 'symbol' || key === '' || (key[0] === '0' && key !== '0')) return -1
+  let index = 0
+  for (let at = 0; at < key.length; at++) {
+    const digit = key.charCodeAt(at) - 48
+    if (digit < 0 || digit > 9) return -1
+    index = 10 * index + digit
+  }
+  return index < 2 ** 32 - 1 ? index : -1
 }
 
 export class ElementChanges {
@@ -84,11 +89,15 @@ export class ElementChanges {
 
   /** Returns, in order, all positions that may not have the target's element after `start`. */
   changedPositions(): number[] {
-    const positions = [...(this.#replaced?.keys() ?? [])]
-      .map((index) => index - this.start)
-      .filter((at) => at >= 0 && at < this.#windowLength)
-      .sort((one, other) => one - other)
     const windowLength = this.#windowLength
+    const positions: number[] = []
+    if (this.#replaced !== null) {
+      for (const index of this.#replaced.keys()) {
+        if (index >= this.start && index < this.start + windowLength)
+          positions.push(index - this.start)
+      }
+      positions.sort((one, other) => one - other)
+    }
     for (const at of indexesOf(this.#tail)) positions.push(windowLength + at)
     // Holes in the tail replace elements of the target.
     const end = Math.min(this.length, this.#target.length - this.start)

@@ -1,8 +1,7 @@
 /** Hashes that identify the places and the objects of a state, equally on all servers. */
 import { timeOf } from './draft-copies.ts'
-import { indexOf } from './draft-elements.ts'
 import { type DraftNode, isObject } from './draft-node.ts'
-import { hashOfPrimitive, hashOfText, mixHash } from './hashing.ts'
+import { hashOfPrimitive, mixHash, quickHashOfText } from './hashing.ts'
 import { kindOf } from './state-objects.ts'
 import type { Path } from './state-paths.ts'
 
@@ -20,17 +19,14 @@ export class Identities {
     for (; path !== null && path.hash === null; path = path.parent) unhashed.push(path)
     let hash = path?.hash ?? 0
     for (const one of unhashed.reverse()) {
-      hash = mixHash(hash, this.hashOfStep(one.step, one.via))
+      hash = mixHash(hash, this.hashOfStep(one.step))
       one.hash = hash
     }
     return hash
   }
 
-  hashOfStep(step: unknown, via: Path['via']): number {
-    if (isObject(step)) return this.#hashOfBeginning(step)
-    // A trap gets the index of an element as a string.
-    const index = via === 'property' && typeof step === 'string' ? indexOf(step) : -1
-    return hashOfPrimitive(index < 0 ? step : index)
+  hashOfStep(step: unknown): number {
+    return isObject(step) ? this.#hashOfBeginning(step) : hashOfPrimitive(step)
   }
 
   /**
@@ -62,13 +58,13 @@ export class Identities {
     if (--this.#valuesLeft < 0) return 0
     if (!isObject(value)) return hashOfPrimitive(value)
     const kind = kindOf(value)
-    let hash = hashOfText(kind)
+    let hash = quickHashOfText(kind)
     if (kind === 'Date') return mixHash(hash, hashOfPrimitive(timeOf(value)))
     if (kind === 'Object') {
       for (const key of Object.keys(value)) {
         const member = (value as Record<string, unknown>)[key]
         if (member === undefined) continue
-        hash = (hash + mixHash(hashOfText(key), this.#hashOfContent(member))) | 0
+        hash = (hash + mixHash(quickHashOfText(key), this.#hashOfContent(member))) | 0
         if (this.#valuesLeft < 0) break
       }
       return hash

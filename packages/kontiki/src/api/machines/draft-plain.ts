@@ -1,4 +1,5 @@
 /** Removes the views from a value that leaves a draft: a result, or the input of a clone. */
+import { isContext } from './command-context.ts'
 import { isDataPrototype } from './draft-content.ts'
 import { indexesOf } from './draft-elements.ts'
 import { type DraftNode, isObject } from './draft-node.ts'
@@ -38,7 +39,7 @@ export function withoutViews(root: object, draft: DraftOfValue, mayShare: boolea
 /** Returns null for an object that cannot contain views, or whose content is hidden. */
 function emptyCopyOf(value: object, node: DraftNode | undefined): object | null {
   const prototype = Object.getPrototypeOf(value)
-  if (prototype === Object.prototype) return {}
+  if (prototype === Object.prototype || isContext(value)) return {}
   const kind = node?.kind ?? kindOf(value)
   if (kind === 'Array') return []
   if (kind === 'Map') return new Map()

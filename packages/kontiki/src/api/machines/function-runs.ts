@@ -8,7 +8,7 @@ import {
   synchronous,
   textOf,
 } from '../../consensus/state-machine/index.ts'
-import { type AnyFunction, callCommand, copyJson, type LoggedCommand } from './command-context.ts'
+import { type AnyFunction, copyJson, type LoggedCommand } from './command-context.ts'
 import { Draft } from './draft.ts'
 import { type Preserve, stageDraft } from './draft-commit.ts'
 import { digestOfChanges, placeOfDifference } from './draft-digest.ts'
@@ -75,7 +75,7 @@ export function runAtomically(
 export function runInPlace(command: LoggedCommand, state: unknown, canTry: boolean): Ending {
   const tried = canTry ? runTwice(command, () => runOnDraft(command, state), isSameRun) : null
   const run = (): unknown =>
-    withEntryTime(command, () => callCommand(command, state), tried?.replacement)
+    withEntryTime(command, () => command.callOnState(state), tried?.replacement)
   return endingOf(run, 'apply')
 }
 
@@ -114,7 +114,7 @@ function runOnDraft(command: LoggedCommand, state: unknown): DraftRun {
   const draft = new Draft()
   let changes = 0
   const run = (): unknown => {
-    const value = draft.run(state, (view) => callCommand(command, view))
+    const value = draft.run(state, (view) => command.callOnView(view))
     changes = digestOfChanges(draft)
     return value
   }

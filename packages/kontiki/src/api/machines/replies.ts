@@ -5,6 +5,9 @@ import { encodeTyped, isJson, type Typed } from './typed-values.ts'
 /** The name of a command or query, and its input. */
 export type Call = readonly [name: string, input?: unknown]
 
+/** A command as the leader writes it into the log. The seed is in base64. */
+export type StampedCall = readonly [dateMs: number, seed: string, ...call: Call]
+
 /**
  * The reply to a call. `inactive`: not all members have the command or query. `starting`: no
  * feature is active yet. `absent`: an additional state machine is not active yet. A command's own

@@ -67,8 +67,8 @@ export function shapeOf(value: object | symbol): ObjectShape | Unsupported {
   const className = prototype ? classNameOf(prototype) : null
   if (className !== null) return new Unsupported(`is an instance of ${className}`)
   const elements = kind === 'Array' && prototype === undefined ? denseLength(value as unknown[]) : 0
-  const keys = elements > 0 ? ['length'] : (Reflect.ownKeys(value) as string[])
-  const symbol = keys.find((key) => typeof key === 'symbol')
+  const keys = elements > 0 ? ['length'] : Object.getOwnPropertyNames(value)
+  const symbol = Object.getOwnPropertySymbols(value)[0]
   if (symbol !== undefined) return new Unsupported(`has the key ${String(symbol)}`)
   if (kind === 'Object' && Object.prototype.toString.call(value) !== '[object Object]') {
     return new Unsupported('is a built-in object')
@@ -127,7 +127,7 @@ export function propertyFrom(
     (descriptor.writable ? flag.writable : 0) |
     (descriptor.enumerable ? flag.enumerable : 0) |
     (descriptor.configurable ? flag.configurable : 0)
-  return [String(key), descriptor.value, flags]
+  return [typeof key === 'string' ? key : String(key), descriptor.value, flags]
 }
 
 export function kindOf(value: object): ObjectKind {
@@ -169,7 +169,7 @@ export function itemAt({ columns }: ObjectShape, at: number): unknown {
   return columns[at % columns.length]?.[Math.floor(at / columns.length)]
 }
 
-export function define(object: object, [key, value, flags]: Property): void {
+export function define(object: object, { 0: key, 1: value, 2: flags }: Property): void {
   // An assignment is much faster, but can call a setter of the prototype.
   if (flags === flag.all && !(key in object)) (object as Record<string, unknown>)[key] = value
   else {
