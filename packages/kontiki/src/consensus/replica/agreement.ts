@@ -170,6 +170,8 @@ export class Agreement {
     const { isHeld, now, differs, outvoted, changed } = this.#parts
     if (isHeld()) return
     const [subject, peer] = [track.subject as Subject, track.peer(from)]
+    // The states have become equal again since then.
+    if (index < peer.matchedIndex && subject.kind !== 'running') return
     const isNew = peer.differsAt === 0
     peer.comparedIndex = index
     peer.matchedIndex = Math.min(peer.matchedIndex, index - 1)
