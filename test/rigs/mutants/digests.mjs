@@ -8,8 +8,8 @@ export const mutantsOfDigests = [
   {
     name: 'digest-without-outcomes',
     file: 'packages/kontiki/src/consensus/state-machine/session-machine.ts',
-    replace: '    writeOutcome(this.#digestInput.number(entry.index), outcome)\n',
-    by: '    this.#digestInput.number(entry.index)\n',
+    replace: 'writeOutcome(this.#digestInput.number(entry.index), outcome)',
+    by: 'this.#digestInput.number(entry.index)',
     bug: 'the digest covers the applied entries but not their results',
     tests,
   },
@@ -33,8 +33,8 @@ export const mutantsOfDigests = [
   {
     name: 'digest-origin-forgotten',
     file: 'packages/kontiki/src/consensus/replica/replica.ts',
-    replace: 'take: () => this.#machine.snapshot(this.#checks.digests?.origin ?? this.id)',
-    by: 'take: () => this.#machine.snapshot(this.id)',
+    replace: 'return this.#machine.snapshot(this.#checks.digests?.origin ?? this.id)',
+    by: 'return this.#machine.snapshot(this.id)',
     bug: "after a restart, a received state counts as the server's own",
     tests,
   },

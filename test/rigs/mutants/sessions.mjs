@@ -162,7 +162,7 @@ const sessions = [
   {
     name: 'local-failure-skipped',
     file: sessionMachine,
-    replace: '      if (isLocalFailure(error)) throw error\n',
+    replace: '      if (failure === null && isLocalFailure(error)) throw error\n',
     by: '',
     bug: 'a server that ran out of stack or memory in a command continues with another state',
     tests: ['packages/kontiki/test/state-machine'],

@@ -56,12 +56,12 @@ export const mutantsOfSnapshots = [
   {
     name: 'snapshot-later-than-its-label',
     file: 'packages/kontiki/src/consensus/replica/replica.ts',
-    replace: '        take: () => this.#machine.snapshot(this.#checks.digests?.origin ?? this.id),',
+    replace: '          return this.#machine.snapshot(this.#checks.digests?.origin ?? this.id)\n',
     by:
-      '        take: () => {\n          const machine = this.#machine\n' +
+      '          const machine = this.#machine\n' +
       '          const origin = this.#checks.digests?.origin ?? this.id\n' +
       '          return (function* () {\n            yield* machine.snapshot(origin)\n' +
-      '          })()\n        },',
+      '          })()\n',
     bug: 'a snapshot contains entries after its last index (etcd 13766)',
   },
   {

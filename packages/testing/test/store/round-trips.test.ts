@@ -5,7 +5,7 @@ import { expect, test } from 'vitest'
 import { delayMs, openMembers } from '../../../../test/harness/distant-members.ts'
 
 test.each(['leader', 'follower'] as const)(
-  'each call takes one round trip at the %s',
+  'each call takes one round trip at the %s, and a command of a machine two',
   async (role) => {
     const { cluster, finish, [role]: store } = await openMembers()
     const now = () => cluster.nowMs
@@ -26,7 +26,8 @@ test.each(['leader', 'follower'] as const)(
       await cluster.run(1500)
       const beganAt = now()
       const trips = Math.round(((await finish(call())) - beganAt) / (2 * delayMs))
-      expect.soft(trips, name).toBe(1)
+      // The members agree on the result of a command before anyone sees it.
+      expect.soft(trips, name).toBe(name === 'command of a machine' ? 2 : 1)
     }
   },
 )
