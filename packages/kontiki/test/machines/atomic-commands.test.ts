@@ -3,6 +3,7 @@
 import { randomUUID } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { inspect } from 'node:util'
+import { serialize } from 'node:v8'
 import { describe, expect, test } from 'vitest'
 import { CommandRefused, LocalFailure, original } from '../../src/index.ts'
 import { nested, notData } from '../api/any-values.ts'
@@ -45,6 +46,7 @@ describe('nothing changes', () => {
     ['exhausts the stack', recurse, 'call stack'],
     ['gets an error of the system', () => readFileSync('/no/such/file'), 'ENOENT'],
     ['returns a function', () => ({ run() {} }), 'result.run is a function'],
+    ['serializes a Map natively', (state) => serialize(state.stock), 'could not be cloned'],
     ['returns a promise', () => Promise.resolve(), 'returned a promise'],
   ])('if a command %s', (_, action, problem) => {
     expect(failureOf(action).message).toContain(problem)

@@ -1,5 +1,6 @@
 /** The digest of a command depends on what it has changed, and not on how it is written. */
-import { expect, test } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
+import { finish } from '../../src/base/steps.ts'
 import { type Action, memberWith } from './runner.ts'
 
 const row = (id: number) => ({ id, name: `row ${id}`, tags: ['a'] })
@@ -60,6 +61,10 @@ const rewritten: Record<string, Action[]> = {
     (state) => state.list.push(row(20)) && state.list.shift(),
     (state) => (state.list = [...state.list.slice(1), row(20)]),
   ],
+  'a batch from a queue': [
+    (state) => state.list.splice(0, 12) && state.list.push(row(20)),
+    (state) => (state.list = [...state.list.slice(12), row(20)]),
+  ],
   'a changed element': [
     (state) => (state.list[9].name = 'Ada'),
     (state) => (state.list = state.list.with(9, { ...state.list[9], name: 'Ada' })),
@@ -109,4 +114,35 @@ test('a constant counts the same on a server that has it once, and on one that h
     return member.changes
   })
   expect(digests[0]).toBe(digests[1])
+})
+
+test.each<[string, Action]>([
+  ['a reference to a large object', (state) => state.list.push({ group: state.group })],
+  ['a batch from a queue', (state) => state.list.splice(0, 12) && state.list.push({})],
+  ['a new first element', (state) => state.list.unshift({}) && state.list.pop()],
+])('%s takes no time for the rest of the state', (_, command) => {
+  const member = memberWith(() => ({}))
+  member.command(
+    (state) => void Object.assign(state, { list: rows(2000), group: { ...rows(2000) } }),
+  )
+  member.command(command)
+  const keys = vi.spyOn(Object, 'keys')
+  onTestFinished(() => keys.mockRestore())
+  member.command(command)
+  expect(keys.mock.results.flatMap(({ value }) => value).length).toBeLessThan(500)
+})
+
+test('a later snapshot of the program leaves the digest of a migration as it was', () => {
+  const digests = [{}, { snapshot: () => [], restore: initial }].map((own) => {
+    const migrate = { 2: (state: { count: number }) => void state.count++ }
+    const { runner } = memberWith(initial, { version: 2, migrate, ...own })
+    const { features } = runner
+    const names = features.known.names.filter((name) => !name.includes('own snapshot'))
+    const older = memberWith(initial)
+    runner.restore(older.runner.snapshot())
+    features.activate({ version: 2, names, initialStates: older.initialStates })
+    finish(features.hooks?.afterActivation(2) as never)
+    return runner.runningDigest()?.changes
+  })
+  expect(new Set([0, ...digests]).size).toBe(2)
 })

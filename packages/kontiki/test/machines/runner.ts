@@ -16,7 +16,8 @@ export function memberWith(state: () => unknown, rest: object = {}) {
   const definition = { version: 1, state, commands: { run }, queries: { run }, ...rest }
   const runner = defineMachine(definition).create() as MachineRunner
   const { features } = runner
-  features.activate({ ...features.known, initialStates: features.hooks?.initialStates() ?? {} })
+  const initialStates = features.hooks?.initialStates() ?? {}
+  features.activate({ ...features.known, initialStates })
   finish(features.hooks?.afterActivation(index) as never)
   const resultOf = (reply: ReturnType<MachineRunner['apply']>): unknown => {
     if ('refusal' in reply) throw Object.assign(new Error(reply.refused?.message), reply.refused)
@@ -28,6 +29,7 @@ export function memberWith(state: () => unknown, rest: object = {}) {
   }
   return {
     runner,
+    initialStates,
     query,
     /** Throws the cause of a failure. */
     command(given: Action, input?: unknown): unknown {

@@ -27,8 +27,8 @@ export interface ArrayDifference {
   readonly positions: readonly number[]
 }
 
-/** The shifts that are tried, and the number of elements that must confirm one. */
-const shifts = [0, ...[1, 2, 3, 4, 5, 6, 7, 8].flatMap((shift) => [shift, -shift])]
+/** The shifts that are tried first, and the number of elements that must confirm one. */
+const usualShifts = [0, ...[1, 2, 3, 4, 5, 6, 7, 8].flatMap((shift) => [shift, -shift])]
 const confirmingCount = 4
 
 export function arrayDifference(
@@ -73,7 +73,12 @@ function shiftOf(
     }
     return from < end && (shift === 0 || before[from + shift] !== undefined)
   }
-  return shifts.find(fits) ?? 0
+  const usual = usualShifts.find(fits)
+  if (usual !== undefined) return usual
+  if (fits(before.length - length)) return before.length - length
+  for (let shift = 1; shift < before.length && shift in before; shift++)
+    if (fits(shift)) return shift
+  return 0
 }
 
 export function elementsOfArray(array: readonly unknown[], before: readonly unknown[]): Elements {

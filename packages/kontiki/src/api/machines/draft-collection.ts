@@ -1,6 +1,6 @@
 /**
- * The views of a Map and a Set. Each is a real, empty Map or Set with methods of its own. A proxy
- * would fail `util.types.isMap`, and lodash would then copy it as empty.
+ * The views of a Map and a Set. Each is a real Map or Set with methods of its own. A proxy would
+ * fail `util.types.isMap`, and lodash would then copy it as empty.
  */
 import { inspect } from 'node:util'
 import { hasOwnContent, stageOwnContent } from './draft-content.ts'
@@ -147,11 +147,15 @@ export class CollectionNode extends DraftNode<Collection> {
   }
 }
 
+/** The only real entry of a view. With it, `v8.serialize` throws instead of writing no entries. */
+const partOfTheState = (): void => {}
+
 class MapView extends Map<unknown, unknown> {
   readonly #node: CollectionNode
 
   constructor(node: CollectionNode) {
     super()
+    super.set(partOfTheState, null)
     this.#node = node
   }
 
@@ -165,6 +169,7 @@ class SetView extends Set<unknown> {
 
   constructor(node: CollectionNode) {
     super()
+    super.add(partOfTheState)
     this.#node = node
   }
 

@@ -1,6 +1,6 @@
 /**
  * The elements of an array in a draft: a window of the target's elements, and a tail after it. So
- * `push`, `pop` and `shift` take the same time for any length, and `splice` moves only numbers.
+ * a change at either end takes the same time for any length, and `splice` moves only numbers.
  */
 import { absent } from './draft-node.ts'
 
@@ -32,8 +32,11 @@ export function indexOf(key: string | symbol): number {
   return index < 2 ** 32 - 1 ? index : -1
 }
 
+/** The stack limits the number of arguments. */
+const unshiftedMax = 10_000
+
 export class ElementChanges {
-  /** The index in the target of the window's first element. */
+  /** The index in the target of the window's first element; negative after `unshift`. */
   start = 0
   readonly #target: unknown[]
   #windowLength: number
@@ -73,9 +76,10 @@ export class ElementChanges {
   splice(from: number, count: number, added: readonly Slot[]): Slot[] {
     const removed: Slot[] = []
     for (let at = from; at < from + count; at++) removed.push(this.slotAt(at))
-    if (from === 0 && added.length === 0 && count <= this.#windowLength) {
-      this.start += count
-      this.#windowLength -= count
+    if (from === 0 && count <= this.#windowLength) {
+      this.start += count - added.length
+      this.#windowLength -= count - added.length
+      added.forEach((slot, at) => void this.set(at, slot))
       return removed
     }
     if (from < this.#windowLength) this.#moveToTail(from)
@@ -121,6 +125,9 @@ export class ElementChanges {
     return () => {
       if (start === 1) target.shift()
       else if (start > 1) target.splice(0, start)
+      for (let left = -start; left > 0; left -= unshiftedMax) {
+        target.unshift(...new Array(Math.min(left, unshiftedMax)))
+      }
       if (target.length > length) target.length = length
       positions.forEach((at, which) => {
         if (values[which] !== absent) target[at] = values[which]

@@ -11,6 +11,7 @@ const smallValuesMax = 32
 export class Identities {
   /** The number of values that the current hash of a content may still read. */
   #valuesLeft = 0
+  #smallHashes: Map<object, number | null> | null = null
 
   hashOfPath(last: Path): number {
     if (last.hash !== null) return last.hash
@@ -45,8 +46,13 @@ export class Identities {
   }
 
   #hashIfSmall(object: object): number | null {
-    const hash = this.#hashOfBeginning(object)
-    return this.#valuesLeft < 0 ? null : hash
+    this.#smallHashes ??= new Map()
+    const known = this.#smallHashes.get(object)
+    if (known !== undefined) return known
+    const beginning = this.#hashOfBeginning(object)
+    const hash = this.#valuesLeft < 0 ? null : beginning
+    this.#smallHashes.set(object, hash)
+    return hash
   }
 
   #hashOfBeginning(object: object): number {
@@ -61,7 +67,9 @@ export class Identities {
     let hash = quickHashOfText(kind)
     if (kind === 'Date') return mixHash(hash, hashOfPrimitive(timeOf(value)))
     if (kind === 'Object') {
-      for (const key of Object.keys(value)) {
+      const keys = keysIfFew(value)
+      if (keys === null) this.#valuesLeft = -1
+      for (const key of keys ?? []) {
         const member = (value as Record<string, unknown>)[key]
         if (member === undefined) continue
         hash = (hash + mixHash(quickHashOfText(key), this.#hashOfContent(member))) | 0
@@ -75,4 +83,24 @@ export class Identities {
     }
     return hash
   }
+}
+
+/** Some keys of each object that has had thousands, because listing those again would be slow. */
+const sampledKeys = new WeakMap<object, readonly string[]>()
+
+const sampledKeysMin = 32 * smallValuesMax
+
+/** Returns null if an object has more keys than a small one can have. */
+function keysIfFew(object: object): readonly string[] | null {
+  const remaining = sampledKeys.get(object)?.filter((key) => Object.hasOwn(object, key))
+  if (remaining !== undefined && remaining.length > smallValuesMax) return null
+  const keys = Object.keys(object)
+  if (keys.length >= sampledKeysMin) {
+    const distance = Math.floor(keys.length / (2 * smallValuesMax))
+    sampledKeys.set(
+      object,
+      keys.filter((_, at) => at % distance === 0),
+    )
+  }
+  return keys.length > smallValuesMax ? null : keys
 }

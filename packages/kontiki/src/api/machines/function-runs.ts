@@ -1,6 +1,11 @@
 /** Runs the commands and queries of a `defineMachine`, with a draft or without one. */
 import { AssertionError } from '../../base/assert.ts'
-import { type EntryValues, runTwice, withEntryTime } from '../../base/entry-time.ts'
+import {
+  type DateReplacement,
+  type EntryValues,
+  runTwice,
+  withEntryTime,
+} from '../../base/entry-time.ts'
 import {
   CommandFailure,
   CommandRefused,
@@ -73,10 +78,17 @@ export function runAtomically(
  * class `Date` the command needs.
  */
 export function runInPlace(command: LoggedCommand, state: unknown, canTry: boolean): Ending {
-  const tried = canTry ? runTwice(command, () => runOnDraft(command, state), isSameRun) : null
-  const run = (): unknown =>
-    withEntryTime(command, () => command.callOnState(state), tried?.replacement)
-  return endingOf(run, 'apply')
+  const replacement = canTry ? replacementFor(command, state) : undefined
+  return endingOf(
+    () => withEntryTime(command, () => command.callOnState(state), replacement),
+    'apply',
+  )
+}
+
+function replacementFor(command: LoggedCommand, state: unknown): DateReplacement {
+  const { second, replacement } = runTwice(command, () => runOnDraft(command, state), isSameRun)
+  // If only the draft has caused the exception, the real run goes further, and may need the time.
+  return replacement === 'none' && second.text === 'failed' ? 'global' : replacement
 }
 
 /** Runs a query. With `hasDraft`, its changes are discarded. `time` replaces the real clock. */
