@@ -104,11 +104,11 @@ export const mutantsOfTransactions = [
     tests,
   },
   {
-    name: 'outer-write-survives-rollback',
+    name: 'awaited-outer-write-commits',
     file: `${sqlite}/client/outer-writes.ts`,
-    replace: 'if (!hasCommitted) throw outerWriteError()',
-    by: 'if (!hasCommitted) return',
-    bug: 'a write on db inside a callback commits on its own',
+    replace: 'if (!isOver && run.isOpen()) throw outerWriteError()',
+    by: 'if (!isOver && run.isOpen()) return',
+    bug: 'a write on db that a callback awaits commits on its own',
     tests,
   },
   {
