@@ -100,6 +100,24 @@ describe('a session store', () => {
     expect((await sessions.get('id')) !== null).toBe(exists)
   })
 
+  test('a session without an expiry outlasts a request that loads it near its end', async () => {
+    const { cluster, ada } = open()
+    vi.useFakeTimers({ toFake: ['Date'] })
+    onTestFinished(() => void vi.useRealTimers())
+    const sessions = sessionsOf(ada, { ttl: '1m' })
+    await sessions.set('id', { user: 'ada' })
+    const { expiresAt, version } = (await ada.get('sessions/id')) ?? {}
+    vi.setSystemTime(Number(expiresAt) - 50_000)
+    await sessions.get('id')
+    expect(await ada.get('sessions/id')).toMatchObject({ version })
+    await cluster.run(50_000)
+    vi.setSystemTime(Number(expiresAt) - 10_000)
+    await sessions.get('id')
+    await cluster.run(20_000)
+    await sessions.compareAndSet('id', 'id', { user: 'ada', cart: ['book'] })
+    expect(await sessions.get('id')).toMatchObject({ cart: ['book'] })
+  })
+
   test('extends a touched session, and keeps the changes of other requests', async () => {
     const { cluster, ada } = open()
     const sessions = sessionsOf(ada, { ttl: '5s' })

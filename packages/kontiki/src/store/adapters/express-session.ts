@@ -5,7 +5,7 @@
  */
 import { warnOfError } from '../../api/settings/index.ts'
 import { checkNames, OptionError } from '../../base/options.ts'
-import { type Keyspace, parseTtl } from '../keys/index.ts'
+import { type Keyspace, parseTtl, type StoreEntry } from '../keys/index.ts'
 import { type AdapterStore, adapterKeys, ttlFor } from './adapter-keys.ts'
 
 /** Settings of a session store. */
@@ -146,8 +146,17 @@ class Sessions {
   }
 
   async get(id: string): Promise<StoredSession | null> {
-    const session = (await this.#keys.get(id))?.value
-    return session && this.#isValid(session) ? session : null
+    const entry = await this.#keys.get(id)
+    if (entry === null || !this.#isValid(entry.value)) return null
+    if (!entry.value.cookie?.expires) await this.#renewIfEnding(entry).catch(warnOfError)
+    return entry.value
+  }
+
+  /** Without a cookie's expiry, the key alone decides, so it must outlast the loading request. */
+  async #renewIfEnding({ key, value, expiresAt }: StoreEntry<StoredSession>): Promise<void> {
+    const leftMs = (expiresAt ?? Infinity) - Date.now()
+    if (leftMs >= Math.min(keptAfterExpiryMs, this.#defaultTtlMs / 2)) return
+    await this.#replace(key, value, (stored) => (stored.cookie?.expires ? null : stored))
   }
 
   markStored(session: object): void {
