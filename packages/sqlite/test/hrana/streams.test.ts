@@ -345,16 +345,39 @@ test('a write that returns too much says that it was undone', async () => {
   expect(await stored(db)).toEqual([])
 })
 
+const save = 'CREATE TEMP TABLE IF NOT EXISTS old AS SELECT * FROM t'
+const restore = 'DELETE FROM t; INSERT INTO t SELECT a + 1 FROM old'
+
 test.each(['ON', 'OFF'])('with foreign keys %s, a temporary table needs BEGIN', async (keys) => {
   const { db, stream } = start(`${schema}; ${insert(1)}`)
-  const [pragma, save] = [
-    `PRAGMA foreign_keys = ${keys}`,
-    'CREATE TEMP TABLE old AS SELECT * FROM t',
-  ]
+  const pragma = `PRAGMA foreign_keys = ${keys}`
   const rebuild = `${save}; DROP TABLE t; ${schema}; INSERT INTO t SELECT a + 1 FROM old`
   const [refused] = await stream.send({ type: 'sequence', sql: `${pragma}; ${rebuild}` })
   expect(refused.message).toContain('create it in a transaction')
   expect(await stored(db)).toEqual([1])
   await stream.send({ type: 'sequence', sql: `${pragma}; BEGIN; ${rebuild}; COMMIT` })
   expect(await stored(db)).toEqual([2])
+})
+
+test.each([
+  `BEGIN; ${save}; COMMIT; ${restore}`,
+  `SAVEPOINT a; ${save}; RELEASE a; ${restore}`,
+  `BEGIN; ${save}; DELETE FROM t; COMMIT; BEGIN; INSERT INTO t SELECT * FROM temp."Old"; COMMIT`,
+  `BEGIN; ${save}; ${restore}; COMMIT; DROP TABLE old`,
+])('a temporary table after its commit refuses the whole script: %s', async (sql) => {
+  const { db, stream } = start(`${schema}; ${insert(1)}`)
+  const [refused] = await stream.send({ type: 'sequence', sql })
+  expect(refused.message).toContain('the temporary object old after COMMIT')
+  expect(await stored(db)).toEqual([1])
+})
+
+test.each([
+  `BEGIN; ${save}; ${restore}; COMMIT; SELECT a AS old FROM t; DROP TABLE IF EXISTS old`,
+  `BEGIN; SAVEPOINT a; ${save}; RELEASE a; ${restore}; COMMIT`,
+  `BEGIN; ${save}; COMMIT; BEGIN; ${save}; ${restore}; COMMIT`,
+  `BEGIN; ${save}; DROP TABLE old; COMMIT; CREATE TABLE old AS SELECT * FROM t; ${restore}`,
+])('a script can leave a temporary table that it no longer needs: %s', async (sql) => {
+  const { db, stream } = start(`${schema}; ${insert(1)}`)
+  const [result] = await stream.send({ type: 'sequence', sql })
+  expect([result.message, await stored(db)]).toEqual([undefined, [2]])
 })

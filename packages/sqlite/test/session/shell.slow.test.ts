@@ -396,3 +396,13 @@ test('a script without foreign keys ends at a temporary table outside a transact
   expect(await shell(script)).toMatchObject(failure(/create it in a transaction/))
   expect(await rows('SELECT a FROM t')).toEqual([[1]])
 })
+
+test('a commit is refused until its temporary table is dropped', async () => {
+  const { shell, rows } = await start(['CREATE TABLE t (a); INSERT INTO t VALUES (1)'])
+  const save = 'BEGIN; CREATE TEMP TABLE old AS SELECT * FROM t; DELETE FROM t;'
+  const restore = 'INSERT INTO t SELECT a + 1 FROM old;'
+  expect(await shell(`${save} COMMIT; ${restore}`)).toMatchObject(failure(/table old would end/))
+  expect(await rows('SELECT a FROM t')).toEqual([[1]])
+  expect(await shell(`${save} ${restore} DROP TABLE old; COMMIT;`)).toMatchObject({ status: 0 })
+  expect(await rows('SELECT a FROM t')).toEqual([[2]])
+})
