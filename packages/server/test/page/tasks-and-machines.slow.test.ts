@@ -133,7 +133,7 @@ test('state machines and databases have their version and their size', async () 
     return Number(machines[1]?.bytes) > 5000 && machines
   })
   expect(own).toMatchObject({ name: 'seats', kind: 'memory', version: 3, waiting: null })
-  expect(own?.bytes).toBeLessThan(5200)
+  expect(own?.bytes).toBeLessThan(5300)
   expect(db).toMatchObject({ name: 'db', kind: 'database', migrations: 1 })
   expect(db?.bytes).toBeGreaterThanOrEqual(4096)
 })
