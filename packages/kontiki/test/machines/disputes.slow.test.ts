@@ -6,7 +6,7 @@ import { defineDatabase } from '@kontiki/sqlite'
 import { expect, onTestFinished, test } from 'vitest'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
 import { provideDriver } from '../../../../test/rigs/sqlite/driver.ts'
-import { defineMachine, openStore } from '../../src/index.ts'
+import { defineMachine, openAdmin, openStore } from '../../src/index.ts'
 
 const counter = defineMachine({
   version: 1,
@@ -54,6 +54,11 @@ test.each(['without', 'with'])('a store %s a database', async (has) => {
   expect(a.health().reason).toContain('no majority of the members has the same state of notes')
   expect([await b.increment('visits'), await c.machines.counter.commands.add()]).toEqual([1, 1])
 
+  const admin = await openAdmin({ servers: Object.values(servers) })
+  onTestFinished(() => admin.close())
+  const backup = join(folder, 'backup')
+  await expect(admin.backup(backup)).rejects.toMatchObject(diverged)
+
   await a.close()
   a = await open('a')
   expect([a.health().ok, await a.increment('visits')]).toEqual([false, 2])
@@ -63,6 +68,7 @@ test.each(['without', 'with'])('a store %s a database', async (has) => {
   ;[a, c] = await Promise.all([open('a'), open('c')])
   await waitFor('all are healthy', () => [a, b, c].every((one) => one.health().ok))
   await c.machines.notes.commands.add('last')
+  await admin.backup(backup)
   await b.close()
   expect(await a.machines.notes.queries.all()).toEqual(['first', 'b', 'last'])
   expect([await c.increment('visits'), errors]).toEqual([3, []])

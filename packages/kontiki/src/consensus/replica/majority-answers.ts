@@ -1,8 +1,8 @@
 /**
  * Makes each answer of a `defineMachine` that of the majority. The response to a command or to a
- * linearizable query waits until the members have agreed on the state machine's running digest.
- * While its state is disputed, a state machine refuses all calls, and the rest of the server goes
- * on.
+ * linearizable query waits until the members have agreed on the state machine's running digest, and
+ * so does a backup. While its state is disputed, a state machine refuses all calls, and the rest of
+ * the server goes on.
  */
 import { divergedMark } from '../../base/failure-marks.ts'
 import { Fifo } from '../../base/fifo.ts'
@@ -53,6 +53,9 @@ export class MajorityAnswers {
 
   /** Returns the function that must get the response to a request; null if it is refused here. */
   guard(request: ClientRequestMessage, reply: Reply): Reply | null {
+    if (request.kind === 'readSnapshotRequest' && request.offset === 0) {
+      return this.#guardBackup(request, reply)
+    }
     const isQuery = request.kind === 'clientQueryRequest'
     if (!isQuery && request.kind !== 'clientRequest') return reply
     const bytes = isQuery ? request.query : request.command
@@ -102,13 +105,28 @@ export class MajorityAnswers {
     for (const { answers } of this.#held.values()) this.#fail(answers, why)
   }
 
-  #refusalOf({ name }: ComparedMachine, isQuery: boolean): Failure | null {
+  /** A backup contains every state machine, so its first part waits for each in turn. */
+  #guardBackup(request: ClientRequestMessage, reply: Reply): Reply | null {
+    let guarded = reply
+    for (const { machine, answers } of this.#held.values()) {
+      const refusal = this.#refusalOf(machine, true)
+      if (refusal !== null) {
+        reply(responseTo(request, refusal))
+        return null
+      }
+      const caller = callerOf(request, guarded)
+      guarded = (response) => this.#hold(machine, answers, caller, response)
+    }
+    return guarded
+  }
+
+  #refusalOf({ name }: ComparedMachine, isRead: boolean): Failure | null {
     const { state, agreement } = this.#parts
     if (this.#count >= heldMax || this.#bytes >= heldBytesMax) {
       return failure('overloaded', 'too many answers wait until the members agree on them')
     }
     // A follower sends a command on to the leader, whose state may be that of the majority.
-    if (!agreement.disputes.has(name) || !(isQuery || state.role.kind === 'leader')) return null
+    if (!agreement.disputes.has(name) || !(isRead || state.role.kind === 'leader')) return null
     return failure('badRequest', disputeText(state.id, name, agreement.disputes.get(name) ?? []))
   }
 
