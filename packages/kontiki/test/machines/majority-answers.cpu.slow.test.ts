@@ -85,6 +85,17 @@ test('a member that differs answers no query while the third is down', async () 
   expect([await prices(), b?.status().dispute]).toEqual([new Map([[1, 10]]), undefined])
 })
 
+test.each([...'ab'])('%s is told the remedy if a returning member outvotes it', async (wrong) => {
+  const { cluster, stopped, open, call } = await startShop((id) => (id === wrong ? changed : {}))
+  await cluster.close('c')
+  await cluster.sleep(1500)
+  await call('order', 1).catch(() => {})
+  await cluster.sleep(1500)
+  await open('c', {})
+  await cluster.waitFor('the stop', () => stopped.has(wrong))
+  expect(stopped.get(wrong)?.message).toContain('start this member with the program that')
+})
+
 test('a minority that is dead or slow delays no answer', async () => {
   const { cluster, call, prices } = await startShop(undefined, 'abcde')
   const leader = await cluster.leader()

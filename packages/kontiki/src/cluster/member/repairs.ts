@@ -22,7 +22,7 @@ import {
 } from '../../consensus/replica/index.ts'
 import {
   isDamage,
-  lostFiles,
+  LocalFailure,
   runnerOf,
   textOf,
   UnusableFiles,
@@ -124,7 +124,7 @@ export class Repairs {
   /** The damage of the on-disk state machines that the start has found; null if there is none. */
   get damageAtStart(): Error | null {
     const { directory, machineFiles } = this.#parts.data
-    if (directory?.divergedAt === 'pending') return lostFiles('differ from those of the majority')
+    if (directory?.divergedAt === 'pending') return markedAsDiverged()
     return machineFiles === undefined ? null : (machineFiles.damage ?? machineFiles.syncDamage)
   }
 
@@ -583,6 +583,12 @@ export class Repairs {
       if (!this.#isClosed) this.#parts.warn(code, text)
     })
   }
+}
+
+function markedAsDiverged(): Error {
+  const problem = 'the file `diverged` says that the state differs from that of the majority'
+  const remedy = 'start the other members, so that this one can fetch their state'
+  return Object.assign(new LocalFailure(`${problem}; ${remedy}`), { code: 'CORRUPT' })
 }
 
 /** Returns the damage that the error of a replica shows; null if it shows none. */

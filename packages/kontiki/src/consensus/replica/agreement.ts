@@ -124,6 +124,16 @@ export class Agreement {
     if (isQuestion) this.#replyTo(from)
   }
 
+  /** Returns a difference from another server that no majority has decided yet. */
+  openDifference(): { subject: Subject; index: LogIndex; other: ServerId } | null {
+    for (const { subject, peers } of [...this.#doubted].filter(isExact)) {
+      for (const [other, { differsAt: index }] of peers) {
+        if (index > 0) return { subject: subject as Subject, index, other }
+      }
+    }
+    return null
+  }
+
   /** Forgets all digests, because a snapshot has replaced the state. */
   restored(origin: ServerId): void {
     const { id } = this.#parts.state

@@ -59,6 +59,16 @@ export class MachineChecks {
     return first === undefined ? null : disputeText(this.#parts.driver.state.id, ...first)
   }
 
+  /**
+   * Returns the error for results that differ from the majority's, if a state machine is known to be
+   * the cause; otherwise null.
+   */
+  get outvotedError(): Error | null {
+    const found = this.#agreement.openDifference()
+    const { id } = this.#parts.driver.state
+    return found && outvotedError(id, found.subject.name, found.index, found.other)
+  }
+
   /** Must be called after the start, when the latest snapshot is restored. */
   started(): void {
     const bytes = this.#parts.driver.state.snapshot?.size ?? 0
