@@ -47,6 +47,12 @@ describe('nothing changes', () => {
     ['gets an error of the system', () => readFileSync('/no/such/file'), 'ENOENT'],
     ['returns a function', () => ({ run() {} }), 'result.run is a function'],
     ['serializes a Map natively', (state) => serialize(state.stock), 'could not be cloned'],
+    ['returns a generator', function* () {}, 'result is an instance of Generator'],
+    [
+      'bypasses the methods of a Map',
+      (state) => void Map.prototype.set.call(state.stock, 'jam', {}),
+      'state.stock cannot be changed with Map.prototype.set.call',
+    ],
     ['returns a promise', () => Promise.resolve(), 'returned a promise'],
   ])('if a command %s', (_, action, problem) => {
     expect(failureOf(action).message).toContain(problem)

@@ -16,7 +16,7 @@ import {
   type Store,
 } from './draft-node.ts'
 import { inspectView } from './draft-object.ts'
-import type { Path } from './state-paths.ts'
+import { type Path, pathText } from './state-paths.ts'
 
 export type Collection = Map<unknown, unknown> | Set<unknown>
 
@@ -112,6 +112,11 @@ export class CollectionNode extends DraftNode<Collection> {
   }
 
   override differs(): boolean {
+    const real = this.kind === 'Map' ? Map.prototype : Set.prototype
+    if (Reflect.get(real, 'size', this.view) !== 1) {
+      const call = `${this.kind}.prototype.${this.kind === 'Map' ? 'set' : 'add'}.call`
+      throw new TypeError(`${pathText(this)} cannot be changed with ${call}: use its own methods`)
+    }
     const prototype = this.kind === 'Map' ? MapView.prototype : SetView.prototype
     if (hasOwnContent(this.view)) this.content = this.view
     else if (Object.getPrototypeOf(this.view) !== prototype) this.content = this.view

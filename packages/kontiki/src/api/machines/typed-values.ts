@@ -53,7 +53,8 @@ function typeOf(value: object, path: string): string {
   if (types.isMap(value)) return 'Map'
   if (types.isSet(value)) return 'Set'
   if (isPlainObject(value)) return 'Object'
-  throw new TypeError(`${path} is an instance of ${(value as object).constructor?.name}`)
+  const name = value.constructor?.name || Reflect.get(value, Symbol.toStringTag) || 'a class'
+  throw new TypeError(`${path} is an instance of ${name}`)
 }
 
 function membersOf(value: object): Iterable<readonly [key: unknown, member: unknown]> {
