@@ -78,6 +78,7 @@ describe('a session store', () => {
     ['touch', 'expiry', true],
     ['set', 'logout', false],
     ['touch', 'logout', false],
+    ['set', 'logout of all listed sessions', false],
   ] as const)('after a %s that follows the %s, a session exists: %s', async (save, end, exists) => {
     const { cluster, ada } = open()
     vi.useFakeTimers({ toFake: ['Date'] })
@@ -90,13 +91,33 @@ describe('a session store', () => {
     const loaded = express.createSession({}, (await sessions.get('id')) as object)
     vi.setSystemTime(Date.now() + 20_000)
     await cluster.run(20_000)
-    const seen = [await sessions.get('id'), await sessions.all(), await sessions.length()]
-    expect(seen).toEqual([null, {}, 0])
+    expect([await sessions.get('id'), await sessions.length()]).toEqual([null, 0])
     if (end === 'logout') await sessions.destroy('id')
+    else if (end !== 'expiry') expect(await sessions.all()).toEqual({})
     await promisify<string, object, void>(express[save])(
       'id',
       Object.assign(loaded, expiringIn(10_000)),
     )
+    expect((await sessions.get('id')) !== null).toBe(exists)
+  })
+
+  test.each([
+    ['has run out', 10_000, true],
+    ['was ended by the request', -1, false],
+  ])('a save with a cookie that %s', async (_, originalMaxAge, exists) => {
+    const { ada } = open()
+    vi.useFakeTimers({ toFake: ['Date'] })
+    onTestFinished(() => void vi.useRealTimers())
+    class Store {
+      createSession = (_request: unknown, data: object) => ({ ...data, id: 'id' })
+    }
+    const [express, sessions] = [expressSessionStore({ Store }, ada), sessionsOf(ada)]
+    const cookie = { ...expiringIn(10_000).cookie, originalMaxAge: 10_000 }
+    await sessions.set('id', { cookie })
+    const loaded = express.createSession({}, (await sessions.get('id')) as object)
+    vi.setSystemTime(Date.now() + 20_000)
+    Object.assign(loaded, { cookie: { ...cookie, originalMaxAge } })
+    await promisify<string, object, void>(express.set)('id', loaded)
     expect((await sessions.get('id')) !== null).toBe(exists)
   })
 

@@ -164,7 +164,7 @@ class Sessions {
   }
 
   async set(id: string, session: { readonly id?: unknown }): Promise<void> {
-    const value = toPlainSession(session)
+    const value = this.#renewedIfRunOut(toPlainSession(session), maxAgesAtLoad.get(session))
     if (!this.#isValid(value)) return await this.delete(id)
     // A slow request must not bring its session back after a logout.
     if (this.#stored.has(session) && (session.id ?? id) === id) {
@@ -173,6 +173,14 @@ class Sessions {
     }
     await this.#keys.put(id, value, { ttl: this.#ttlOfKey(value) })
     if (session.id === id) this.markStored(session)
+  }
+
+  /** express-session renews a cookie only at the end of a request, which can save it earlier. */
+  #renewedIfRunOut(session: StoredSession, loadedAgeMs?: number | null): StoredSession {
+    const { cookie } = session
+    if (this.#isValid(session) || !isSameAge(cookie?.originalMaxAge, loadedAgeMs)) return session
+    const expires = new Date(Date.now() + (loadedAgeMs as number)).toISOString()
+    return { ...session, cookie: { ...cookie, expires } }
   }
 
   async compareAndSet(id: string, generation: string, session: object): Promise<void> {
@@ -190,9 +198,7 @@ class Sessions {
     const leftMs = this.#remainingTtlMs(seen)
     await this.#replace(id, seen, (stored) => {
       const value = { ...stored, cookie: seen.cookie }
-      const storedAge = stored.cookie?.originalMaxAge
-      const isSame = (age?: number | null) =>
-        storedAge && age && Math.abs(storedAge - age) < maxAgeToleranceMs
+      const isSame = (age?: number | null) => isSameAge(stored.cookie?.originalMaxAge, age)
       // With an unchanged `maxAge`, skip comparing expiry times: an instance's clock may be wrong.
       if (isSame(maxAgesAtLoad.get(session)) || isSame(seen.cookie?.originalMaxAge)) return value
       if (!stored.cookie?.expires && !seen.cookie?.expires) return value
@@ -233,8 +239,10 @@ class Sessions {
 
   async all(): Promise<Record<string, StoredSession>> {
     const all: [string, StoredSession][] = []
-    for await (const { key, value } of this.#keys.entries({ prefix: '' })) {
+    for await (const { key, value, version } of this.#keys.entries({ prefix: '' })) {
       if (this.#isValid(value)) all.push([key, value])
+      // The caller may log a user out everywhere, so no request may renew a session that it misses.
+      else await this.#keys.transaction({ if: [{ key, version }], do: [{ delete: key }] })
     }
     return Object.fromEntries(all)
   }
@@ -259,6 +267,10 @@ class Sessions {
   #remainingTtlMs({ cookie }: StoredSession): number {
     return cookie?.expires ? Date.parse(cookie.expires) - Date.now() : this.#defaultTtlMs
   }
+}
+
+function isSameAge(one?: number | null, other?: number | null): boolean {
+  return Boolean(one && other && Math.abs(one - other) < maxAgeToleranceMs)
 }
 
 /** Converts a session and its cookie, which are class instances with `toJSON`, to plain data. */
