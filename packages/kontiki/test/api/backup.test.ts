@@ -3,8 +3,9 @@ import { createHash } from 'node:crypto'
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { afterEach, expect, test, vi } from 'vitest'
+import { afterEach, expect, onTestFinished, test, vi } from 'vitest'
 import type { BackupHeader } from '../../src/api/open-client/backup.ts'
+import { saveBackup } from '../../src/api/open-client/save-backup.ts'
 import { type Admin, defineMachine, openAdmin, openServer } from '../../src/index.ts'
 
 const notes = defineMachine({
@@ -61,6 +62,19 @@ test('a file is replaced only by a complete backup, and only if it is one', asyn
   expect(readFileSync(file, 'latin1')).toContain('"later"')
   writeFileSync(file, 'notes')
   await expect(admin.backup(file)).rejects.toMatchObject({ code: 'REFUSED' })
+})
+
+test('a backup to a file may begin while the last one to that file still runs', async () => {
+  const { admin } = await openNotes()
+  const folder = mkdtempSync(join(tmpdir(), 'kontiki-backups-'))
+  onTestFinished(() => rmSync(folder, { recursive: true }))
+  const file = join(folder, 'backup')
+  async function* overtaken() {
+    await admin.backup(file)
+    yield* admin.backup()
+  }
+  await saveBackup(file, overtaken())
+  expect(readdirSync(folder)).toEqual(['backup'])
 })
 
 test('a backup continues when the server takes a newer snapshot', async () => {

@@ -5,11 +5,14 @@ import { basename, dirname } from 'node:path'
 import { KontikiError } from '../../base/errors.ts'
 import { removeAbandoned } from './abandoned-files.ts'
 
+/** Tells this program's temporary files from those of an earlier process with the same id. */
+const ownTag = randomBytes(2).toString('hex')
+
 /** Returns a new temporary path beside `file`, and removes those that earlier runs have left. */
 export function newPartialPath(file: string): string {
   removeAbandonedPartFiles(file)
   // Two backups to the same path may run at once, so each writes its own temporary file.
-  return `${file}.${process.pid}.${randomBytes(4).toString('hex')}.part`
+  return `${file}.${process.pid}.${ownTag}${randomBytes(2).toString('hex')}.part`
 }
 
 /** A kind of file that the caller writes, and so may replace. */
@@ -43,6 +46,7 @@ function removeAbandonedPartFiles(file: string): void {
   const prefix = basename(file)
   removeAbandoned(dirname(file), (name) => {
     const ending = name.startsWith(prefix) ? name.slice(prefix.length) : ''
+    if (ending.startsWith(`.${process.pid}.${ownTag}`)) return undefined
     return /^\.(\d+)\.[0-9a-f]{8}\.part$/.exec(ending)?.[1]
   })
 }
