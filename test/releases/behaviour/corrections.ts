@@ -10,8 +10,18 @@ interface Correction {
   readonly result: string
 }
 
+const exceptions: Correction = {
+  fault: 'a command that threw kept its changes, and a query that threw looked like a refusal',
+  result:
+    '[{rejects: KontikiError("COMMAND_FAILED", "notApplied")}, ' +
+    '{rejects: KontikiError("QUERY_FAILED", "notApplied")}, 5]',
+}
+
 /** Corrected wrong results, by the name of their case. */
-export const corrections: Readonly<Record<string, Correction>> = {}
+export const corrections: Readonly<Record<string, Correction>> = {
+  'machine: exceptions': exceptions,
+  'machine beside the store: exceptions': exceptions,
+}
 
 /** Fields that the results of calls have gained. The comparison leaves them out. */
 export const addedFields: readonly string[] = []
