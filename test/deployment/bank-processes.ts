@@ -128,8 +128,8 @@ export async function startBank(first: Deploy = {}, recorded?: Recorded) {
     return reports.find((one) => one.id === id)?.status ?? expect.fail(`${id} does not answer`)
   }
 
-  /** Makes deposits until all members have stored an agreement on one of them. */
-  const agree = async (): Promise<void> => {
+  /** Makes deposits until these members have stored an agreement on one of them. */
+  const agree = async (ids = 'abc'): Promise<void> => {
     await deposit()
     const statuses = await Promise.all([...'abc'].map(statusOf))
     const lastIndex = Math.max(...statuses.map(({ lastLogIndex }) => lastLogIndex))
@@ -141,7 +141,7 @@ export async function startBank(first: Deploy = {}, recorded?: Recorded) {
       const records = decodeRecords(readReplayRecords(disk as never, crc32))
       return records.some(({ isAgreed, index }) => isAgreed && index > lastIndex)
     }
-    await waitFor('the agreement', () => deposit().then(() => [...'abc'].every(hasAgreed)))
+    await waitFor('the agreement', () => deposit().then(() => [...ids].every(hasAgreed)))
   }
 
   /** Waits until the members' own states have all deposits. */
