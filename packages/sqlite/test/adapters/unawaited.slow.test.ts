@@ -1,4 +1,5 @@
 /** Transactions of the ORMs whose callbacks do not await their statements, or run concurrently. */
+import { AsyncResource } from 'node:async_hooks'
 import { EventEmitter, once } from 'node:events'
 import { beforeAll, describe, expect, test } from 'vitest'
 import { kyselyDialect } from '../../src/index.ts'
@@ -285,4 +286,24 @@ test('concurrent nested transactions of Sequelize commit only the right writes',
   }
   expect(refused.filter((pair) => !pair.includes('w') || !pair.includes('f'))).toEqual([])
   for (const pair of ['wf,r', 'r,wf', 'rf,rrrrw']) expect(refused).not.toContain(pair)
+})
+
+test("TypeORM's refusal of a late write names a remedy for a shared queue", async () => {
+  const db = open()
+  const orm = await allSubjects['TypeORM 1'](libraries, db, {})
+  const transact = (bind: (task: () => Promise<unknown>) => () => Promise<unknown>) =>
+    orm.transaction(async (tx) => {
+      const queue = new EventEmitter()
+      const task = bind(() => tx.all(addSql(1, 1)))
+      let write: Promise<unknown> | undefined
+      const nested = tx.transaction(async () => {
+        write = once(queue, 'task').then(task)
+        throw new Error('declined')
+      })
+      await nested.catch(() => queue.emit('task'))
+      await write
+    })
+  await expect(transact((task) => task)).rejects.toThrow('AsyncResource.bind')
+  await transact((task) => AsyncResource.bind(task))
+  expect(await balancesOf(db)).toEqual([101, 100])
 })
