@@ -39,6 +39,7 @@ export interface Row {
   readonly what: string
   readonly value: number
   readonly unit?: string
+  readonly inFlight?: number
   readonly latency?: Readonly<Record<`p${50 | 99 | 999}Ms`, number>>
   readonly failed?: number
   /** Whether the benchmark prints the result itself, so that the common table leaves it out. */

@@ -53,7 +53,8 @@ function runSeed(seed: number): { kept: number; undone: number; restarts: number
     } else if (random.chance(0.7))
       reading.chunks.push(reading.rest.next().value ?? new Uint8Array())
     else {
-      const { chunks, rest, count } = reading
+      const { chunks, rest } = reading
+      const count: number = reading.count
       member = memberWith(initialState)
       member.runner.restore(
         [...chunks, ...{ [Symbol.iterator]: () => rest }].filter((one) => one.length),

@@ -37,7 +37,7 @@ test('a new time zone does not stop a program that does not depend on it', async
 test("a new runtime excuses a difference only from an earlier release's record", () => {
   const check = new ReplayCheck(runnerOf(account('a', {}) as never), undefined)
   const record = { index: 5, term: 1, results: 1, states: new Map([[1, 1]]), isAgreed: true }
-  const digests = [{ name: '', key: 1, digest: 2, bytes: 8, isOfSnapshot: false }]
+  const digests = [{ name: '', key: 1, digest: 2, bytes: 8, basis: 0, kind: 'state' } as const]
   const compare = (isBinding: boolean) =>
     check.compare({ ...record, runtime: 7, isBinding }, 1, digests)
   expect(compare(false)).toMatch(/the runtime has changed/)
