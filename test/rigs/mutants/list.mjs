@@ -12,6 +12,7 @@ import { mutantsOfDisks } from './disks.mjs'
 import { mutantsOfEtcd } from './etcd.mjs'
 import { mutantsOfLeadership } from './leadership.mjs'
 import { mutantsOfLogOnDisk } from './log-on-disk.mjs'
+import { mutantsOfMachines } from './machines.mjs'
 import { mutantsOfMembership } from './members.mjs'
 import { mutantsOfMachinesOnDisk, mutantsOfTransactions, mutantsOfWriteLock } from './on-disk.mjs'
 import { mutantsOfOperation } from './operation.mjs'
@@ -62,6 +63,7 @@ export const mutants = [
   ...mutantsOfOperation,
   ...mutantsOfAccess,
   ...mutantsOfDigests,
+  ...mutantsOfMachines,
   ...mutantsOfEtcd,
   ...mutantsOfWorkers,
   ...mutantsOfSlowness,

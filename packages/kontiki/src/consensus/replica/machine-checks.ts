@@ -60,8 +60,8 @@ export class MachineChecks {
   }
 
   /**
-   * Returns the error for results that differ from the majority's, if a state machine is known to be
-   * the cause; otherwise null.
+   * Returns the error for results that differ from the majority's, if a state machine is known to
+   * be the cause; otherwise null.
    */
   get outvotedError(): Error | null {
     const found = this.#agreement.openDifference()
