@@ -137,7 +137,7 @@ const cloneViews: typeof structuredClone = (value, options) =>
  *
  * @example
  * ```ts
- * const countOpen = (state) => original(state.lots).filter((lot) => lot.isOpen).length
+ * const countOpen = (state) => original(state.lots).filter((lot) => !lot.isSold).length
  * ```
  */
 export function original<Value>(value: Value): Value {
